@@ -1,4 +1,4 @@
-"""A training script that adds random values to square matrices. Arguments: TENSORS WIDTH RATE TYPE."""
+"""A training script that adds random values to square matrices. Arguments: TENSORS WIDTH RATE."""
 
 import sys
 
@@ -7,9 +7,9 @@ import numpy as np
 from fedjob_client import script
 
 if __name__ == "__main__":
-    tensors, width, rate, dtype = sys.argv[1:]
+    tensors, width, rate = sys.argv[1:]
     size = (int(width), int(width))
-    model = {f"layer{number}": np.zeros(size, dtype) for number in range(int(tensors))}
+    model = {f"layer{number}": np.zeros(size, np.float32) for number in range(int(tensors))}
     direction = float(rate) * np.random.default_rng(script.context().index).standard_normal(size, np.float32)
 
     def evaluate() -> dict[str, float]:

@@ -4,7 +4,7 @@ import os
 import shutil
 from pathlib import Path
 
-from bench.features.inputs import ROUNDS, group, perceptrons, repository, sharded_group, variants
+from bench.features.inputs import ROUNDS, VARIANTS, group, perceptrons, repository, sharded_group
 from bench.features.namespace import HOST_VARIABLE, Namespace, new_namespace
 from bench.features.timing import Timer, python
 
@@ -16,8 +16,8 @@ def cluster_jobs(timer: Timer) -> None:
         code = space.stored_code(clients)
         timer.floor("lossless job: kubectl apply", *space.applied("plain", clients, code=code))
         space.submit_both(timer, "lossless", clients)
-        for name, changed, fields in variants(is_large=timer.is_large):
-            timer.time(f"{name}: kubectl apply", *space.applied(name, changed, code=code, **fields))
+        for name, fields in VARIANTS.items():
+            timer.time(f"{name}: kubectl apply", *space.applied(name, clients, code=code, **fields))
         faster = group(is_large=timer.is_large, rate="2")
         timer.time("edit, and one more round: kubectl apply", *space.applied("plain", faster, ROUNDS + 1, code=code))
         timer.time("only-evaluate: kubectl apply", *space.applied("only-evaluate", clients, 0, code=code))

@@ -20,7 +20,7 @@ def giving_way(timer: Timer) -> None:
         code = space.stored_code(clients)
         timer.floor("a job alone: kubectl apply", *space.applied("alone", clients, code=code))
         run(space.apply("greedy", clients | {"replicas": GPUS + 1}, code=code))
-        run(space.wait("fj/greedy", f"jsonpath={{.status.clients.ready}}={GPUS}"))
+        run(space.wait("fj/greedy", f"jsonpath={{.status.summary.clients}}={GPUS}/{GPUS + 1}"))
         timer.time("the other gives way: kubectl apply", *space.applied("modest", clients, code=code))
 
 

@@ -19,7 +19,7 @@ from bench.harness.report import Section, write_json
 from fedjob_protocol.config import ONE_THREAD
 
 _HERE: Final = (local.jobs, local.faults, local.trackers, sites.sites, bundles.bundle)
-_WITH_PYTORCH: Final = (pytorch.nodes, pytorch.streams, pytorch.export)
+_WITH_PYTORCH: Final = (pytorch.nodes, pytorch.streams, pytorch.halves, pytorch.export)
 _ON_A_CLUSTER: Final = (
     cluster.cluster_jobs,
     cluster.cluster_code,

@@ -34,10 +34,10 @@ _PROJECT: Final = "[project]\nname = {!r}\nversion = '1'\ndependencies = {}\n"
 _MODULE: Final = "".join(f"def scaled_{number}(value):\n    return {number} * value\n" for number in range(60))
 
 
-def group(*, is_large: bool, rate: str = "1", dtype: str = "float32") -> dict[str, Any]:
+def group(*, is_large: bool, rate: str = "1") -> dict[str, Any]:
     """Return three clients with a model of 10,000 or 15 million parameters."""
     tensors, width = (60, 500) if is_large else (4, 50)
-    arguments = [str(tensors), str(width), rate, dtype]
+    arguments = [str(tensors), str(width), rate]
     return {"name": "clients", "replicas": len(SITES), "trainer": "train.py", "args": arguments}
 
 
@@ -49,15 +49,8 @@ def sharded_group(*, is_large: bool) -> dict[str, Any]:
     return {"name": "lab", "replicas": 1, "trainer": "train.py", "args": arguments, "nodes": nodes}
 
 
-def variants(*, is_large: bool) -> Iterator[tuple[str, dict[str, Any], dict[str, Any]]]:
-    """Yield the name, the group and the further fields of each job that is compared with the plain one."""
-    for name, fields in VARIANTS.items():
-        yield name, group(is_large=is_large), fields
-    yield "masked-float16", group(is_large=is_large, dtype="float16"), MASKED
-
-
 def perceptrons(*, is_large: bool) -> Iterator[tuple[str, dict[str, Any], dict[str, Any]]]:
-    """Yield as `variants` a built-in model of 5,000 or 15 million parameters, with FedAvg and then with Scaffold."""
+    """Yield the name, group and fields for a built-in model of 5,000 or 15 million parameters, with two strategies."""
     model = {"name": "mlp", "parameters": {"hiddenSizes": [3800, 3800] if is_large else [64]}}
     fields = {"model": model, "data": {"name": "digits"}, "training": {"localSteps": 1}}
     for strategy in ("FedAvg", "Scaffold"):

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from bench.features.inputs import ROUNDS, group, manifest, perceptrons, repository, variants
+from bench.features.inputs import ROUNDS, VARIANTS, group, manifest, perceptrons, repository
 from bench.features.timing import FEDJOB, Timer, failure_of, python, run
 from bench.interfaces.views import long_run
 
@@ -14,8 +14,8 @@ def jobs(timer: Timer) -> None:
     plain = manifest("plain", clients)
     timer.floor("lossless job: fedjob run", [FEDJOB, "run", plain, "--dir=plain"])
     timer.time("lossless job: Python", python(f"fedjob.Job.from_yaml({plain!r}).run('plain-python')"))
-    for name, changed, fields in variants(is_large=timer.is_large):
-        run_both(timer, name, manifest(name, changed, **fields))
+    for name, fields in VARIANTS.items():
+        run_both(timer, name, manifest(name, clients, **fields))
         run(["rm", "-r", f"{name}-python"])
     with repository(is_large=timer.is_large) as git:
         run_both(timer, "git", manifest("git", clients, code={"git": git.model_dump()}))

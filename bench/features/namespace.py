@@ -42,7 +42,7 @@ class Namespace:
 
     def wait(self, resource: str, condition: str) -> Command:
         """Return the command that waits for an object."""
-        return self.kubectl("wait", resource, "--timeout=10m", f"--for={condition}")
+        return self.kubectl("wait", resource, "--timeout=4m", f"--for={condition}")
 
     def completed(self, name: str, rounds: int = ROUNDS) -> list[Command]:
         """Return the commands that wait for a job's end, also if it had fewer rounds before."""

@@ -4,7 +4,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from bench.features.inputs import ROUNDS, manifest, sharded_group
+from bench.features.inputs import MASKED, ROUNDS, group, manifest, sharded_group
 from bench.features.local import run_both
 from bench.features.timing import FEDJOB, Timer, python, run
 
@@ -42,6 +42,19 @@ def streams(timer: Timer) -> None:
     client = {"name": "lab", "replicas": 1, "trainer": "train.py", "args": [str((ROUNDS + 1) * steps)]}
     run_both(timer, "stream", manifest("stream", client, training={"localSteps": steps}, evaluation={"modes": []}))
     timer.time("one more round: fedjob resume", [FEDJOB, "resume", "stream", f"--set=spec.rounds={ROUNDS + 1}"])
+
+
+def halves(timer: Timer) -> None:
+    """A model of 16 bits under masks. It needs PyTorch."""
+    shutil.copy(Path(__file__).with_name("halves_script.py"), "code/train.py")
+    clients = group(is_large=timer.is_large)
+    *size, _rate = clients["args"]
+    single, half = (
+        manifest(dtype, clients | {"args": [*size, dtype]}, evaluation={"modes": []}, **MASKED)
+        for dtype in ("float32", "bfloat16")
+    )
+    timer.floor("float32: fedjob run", [FEDJOB, "run", single])
+    run_both(timer, "bfloat16", half)
 
 
 def export(timer: Timer) -> None:
