@@ -52,7 +52,7 @@ def sharded_group(*, is_large: bool) -> dict[str, Any]:
 def perceptrons(*, is_large: bool) -> Iterator[tuple[str, dict[str, Any], dict[str, Any]]]:
     """Yield the name, group and fields for a built-in model of 5,000 or 15 million parameters, with two strategies."""
     model = {"name": "mlp", "parameters": {"hiddenSizes": [3800, 3800] if is_large else [64]}}
-    fields = {"model": model, "data": {"name": "digits"}, "training": {"localSteps": 1}}
+    fields = {"model": model, "data": {"name": "digits", "partition": {"scheme": "IID"}}, "training": {"localSteps": 1}}
     for strategy in ("FedAvg", "Scaffold"):
         yield strategy.lower(), {"name": "clients", "replicas": len(SITES)}, fields | {"strategy": {"name": strategy}}
 

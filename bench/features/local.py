@@ -52,9 +52,9 @@ def faults(timer: Timer) -> None:
     timer.floor("a job of one round", [FEDJOB, "run", manifest("plain", clients, rounds=1)])
     file = manifest("nan", group(is_large=timer.is_large, rate="nan"), rounds=1)
     with timer.timing("report a NaN: fedjob run"):
-        failure_of([FEDJOB, "run", file, "--dir=command"], "NaN")
+        failure_of([FEDJOB, "run", file, "--dir=command"], "not finite")
     with timer.timing("report a NaN: Python"):
-        failure_of(python(f"fedjob.Job.from_yaml({file!r}).run('python')"), "NaN")
+        failure_of(python(f"fedjob.Job.from_yaml({file!r}).run('python')"), "not finite")
     edit = f"spec.clientGroups[0].args={json.dumps(clients['args'])}"
     timer.time("correct it: fedjob resume", [FEDJOB, "resume", "command", f"--set={edit}"])
     timer.time("correct it: Python", python(f"fedjob.open('python').resume({edit!r})"))
