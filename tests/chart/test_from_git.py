@@ -7,6 +7,7 @@ from base64 import b64decode
 
 import pytest
 
+from fedjob_agent._running.refresh import ANNOTATION
 from tests.chart.helm import CHART, KUBE_VERSION, SITE_CHART, older_chart, setting, spec_of
 from tests.chart.test_install import CRD, crd, jobs, submit
 from tests.chart.test_site_template import SITE
@@ -221,10 +222,10 @@ def test_an_agent_annotates_its_pod_once_its_decisions_are_outdated(api_server, 
     north.api.create("pods", north.namespace, {"metadata": {"name": "agent"}, "spec": spec})
     decided = decisions | {"offer": north.status("offerDigest")["offerDigest"]}
 
-    def annotations():
-        return north.api.get("pods", north.namespace, "agent")["metadata"].get("annotations")
+    def refreshed_at():
+        return north.api.get("pods", north.namespace, "agent")["metadata"].get("annotations", {}).get(ANNOTATION)
 
-    assert not annotations()
+    assert not refreshed_at()
     sync(api_server, helm, SITE_CHART, north.namespace, **north.values | {"decisions": decided})
-    first = wait_until(annotations, "a change of the pod")
-    wait_until(lambda: annotations() != first, "a further one, since the file is still the old one")
+    first = wait_until(refreshed_at, "a change of the pod")
+    wait_until(lambda: refreshed_at() != first, "a further one, since the file is still the old one")
