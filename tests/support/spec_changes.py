@@ -112,7 +112,8 @@ REFUSED = (
     Change(
         before=with_nodes(),
         after=with_nodes(nodes=3),
-        refused="spec.clientGroups[0].nodes: cannot be changed (2 before, 3 now)",
+        refused="spec.clientGroups[0].nodes: cannot be changed (2 before, 3 now); for other ranks, start a new job "
+        "from this one's model with spec.model.initFrom",
     ),
     Change(
         before=with_nodes(gpus=2),

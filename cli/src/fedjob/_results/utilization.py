@@ -4,7 +4,12 @@ from collections.abc import Mapping
 from typing import Final
 
 from fedjob._results.fewer_bits import savings
-from fedjob_operator._api.resolve import evaluates_apart, evaluation_modes, has_on_demand_pods
+from fedjob_operator._api.resolve import (
+    evaluates_apart,
+    evaluation_modes,
+    has_on_demand_pods,
+    only_clients_can_evaluate,
+)
 from fedjob_operator._api.stateless import binding, is_stateless
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -105,6 +110,8 @@ def _special_remedy(job: FederatedJob, cause: str) -> str | None:
 def _evaluation_remedy(job: FederatedJob) -> str | None:
     """Say how a job's clients could train during an evaluation; ``None`` if they do, or cannot."""
     _, usual = _CAUSES[Activity.EVALUATION]
+    if only_clients_can_evaluate(job.spec):
+        return None
     if EvaluationMode.CLIENTS in evaluation_modes(job.spec) and not has_on_demand_pods(job.spec):
         return f"{usual} With `evaluation.modes: [Evaluator]` and data for that, clients can train meanwhile."
     if evaluates_apart(job.spec) and job.spec.objective and (trace := trace_of_dropped_round(job)):

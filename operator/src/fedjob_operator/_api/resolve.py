@@ -301,12 +301,16 @@ def evaluates_apart(spec: FederatedJobSpec) -> bool:
     return evaluation_modes(spec) == (EvaluationMode.EVALUATOR,) and not has_on_demand_pods(spec)
 
 
+def only_clients_can_evaluate(spec: FederatedJobSpec) -> bool:
+    """Return whether an evaluator, which is a single pod, would lack personal layers or further nodes."""
+    return bool(spec.model.exclude) or nodes_of(spec.client_groups[0]) > 1
+
+
 def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
     """Return who evaluates: the clients instead of an evaluator if only they have the data or the whole model."""
     if built_in_model(spec).outcome is Outcome.NONE:
         return ()
-    needs_clients = spec.model.exclude or nodes_of(spec.client_groups[0]) > 1  # the evaluator is a single pod
-    if needs_clients and spec.evaluation.modes:
+    if only_clients_can_evaluate(spec) and spec.evaluation.modes:
         return (EvaluationMode.CLIENTS,)
     has_shared_file = spec.data is not None and (spec.data.path or spec.data.claim_name) is not None
     evaluator_has_data = spec.evaluation.data is not None or has_shared_file

@@ -26,6 +26,8 @@ from fedjob_operator._api.status_pods import LayoutEntry
 from fedjob_operator._api.types import MAX_GROUPS, dump
 
 SETS_RANKS: Final = "cannot be changed, since it sets the number of ranks, and each has stored its own shard"
+_RANK_FIELDS: Final = (["nodes"], ["torchrunProcesses"])
+_OTHER_RANKS: Final = "; for other ranks, start a new job from this one's model with spec.model.initFrom"
 _OWN_DATA: Final = "add a group whose data have their own name"
 _ABSENT: Final = object()
 
@@ -156,7 +158,8 @@ def _changes(location: list[int | str], old: Any, new: Any, *, suspended: bool) 
         yield Problem(path, "a group cannot be removed, since rounds name its clients; set its replicas to 0")
     else:
         hint = " unless the job is suspended" if WHILE_SUSPENDED.match(path) else ""
-        yield Problem(path, f"cannot be changed{hint} ({_shown(old)} before, {_shown(new)} now)")
+        remedy = _OTHER_RANKS if location[1] == "clientGroups" and location[3:] in _RANK_FIELDS else ""
+        yield Problem(path, f"cannot be changed{hint} ({_shown(old)} before, {_shown(new)} now){remedy}")
 
 
 def _has_same_entries(path: str, old: list[Any], new: list[Any]) -> bool:

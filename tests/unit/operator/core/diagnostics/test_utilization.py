@@ -125,6 +125,13 @@ def test_clients_that_wait_for_evaluations_are_told_why(job, advice):
     assert advice in idle
 
 
+def test_a_job_that_cannot_have_an_evaluator_is_not_advised_to_use_one():
+    job = a_job().evaluated(modes=["Clients"]).having(model={"name": "mlp", "exclude": ["head.*"]})
+    _, (_, idle) = utilization_lines(after(job, timed(EQUAL, opened=110)))
+    assert "evaluat" in idle
+    assert "Evaluator" not in idle
+
+
 def test_all_wait_for_a_client_that_misses_the_deadline():
     late = [failure(2, Reason.DEADLINE_EXCEEDED)]
     committed = timed({0: (10, 10), 1: (10, 10)}, absent=[2], closed=60, failed=late, close_reason="Deadline")
