@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from filelock import FileLock
 
+from tests.released.archives import SUFFIX, unpacked
 from tests.released.surface import broken, unannounced
 from tests.support.kubectl import command
 from tests.support.repository import PACKAGES, ROOT
@@ -21,7 +22,7 @@ PLACEHOLDER = "/recorded"
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """One release, by the name of its folder."""
+    """One release, by the name of its archive."""
 
     name: str
 
@@ -29,8 +30,13 @@ class Release:
         return self.name
 
     @property
+    def archive(self) -> Path:
+        return HERE / f"{self.name}{SUFFIX}"
+
+    @property
     def folder(self) -> Path:
-        return HERE / self.name
+        """The recorded files. All tests share them, so only read them here."""
+        return unpacked(self.archive, ROOT / ".cache/recorded")
 
     @property
     def commit(self) -> str:
@@ -82,7 +88,7 @@ class Release:
         return path / ".venv" / "bin"
 
 
-RELEASES = [Release(file.parent.name) for file in sorted(HERE.glob("*/commit"))]
+RELEASES = [Release(file.name.removesuffix(SUFFIX)) for file in sorted(HERE.glob(f"*{SUFFIX}"))]
 LATEST = RELEASES[-1]
 """The release whose documented names have to keep working."""
 SINCE_0_2 = RELEASES[1:]

@@ -15,10 +15,10 @@ from fedjob_agent._policy.policy_file import read_site
 from fedjob_agent._state.audit import Entry
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.settings import Settings
+from tests.released.releases import RELEASES
 from tests.support.cohorts import COLUMNS, write_table
 from tests.support.proxied_study import MASKED, SITES, audit_lines, proxied_study, write_site
 from tests.support.recording_proxy import CUT
-from tests.support.repository import ROOT
 from tests.support.waiting import WAIT_SECONDS, async_wait_until
 from tests.unit.client.asgi import serving
 
@@ -164,7 +164,8 @@ async def test_only_join_repeats_a_long_list_of_columns(tmp_path):
 
 
 def test_released_lines_keep_their_fields():
-    lines = [line for file in (ROOT / "tests/released").rglob("audit.jsonl") for line in audit_lines(file.parent)]
+    files = [file for release in RELEASES for file in release.folder.rglob("audit.jsonl")]
+    lines = [line for file in files for line in audit_lines(file.parent)]
     assert lines
     assert [Entry(**line).model_dump(mode="json", exclude_none=True) for line in lines] == lines
 

@@ -7,6 +7,7 @@ import tempfile
 from functools import partial
 from pathlib import Path
 
+from tests.released.archives import pack
 from tests.released.outputs import output_keys
 from tests.released.recording.algorithms import write_algorithms
 from tests.released.recording.clients import write_clients
@@ -25,6 +26,14 @@ from tests.support.kubectl import command
 from tests.support.repository import ROOT
 
 ADAPTERS = ROOT / ".venv-adapters/bin/python"
+
+
+class Draft(Release):
+    """A release that is being recorded. Its finished parts outlast a failure of a later one."""
+
+    @property
+    def folder(self):
+        return ROOT / ".cache/recording" / self.name
 
 
 def written_by(write, release, path):
@@ -96,9 +105,11 @@ def check_paths(scratch, part):
 
 
 def main(name, revision):
-    release, commit = Release(name), command("git", "rev-parse", f"{revision}^{{commit}}", cwd=ROOT).strip()
-    if not release.folder.exists():
-        release.folder.mkdir()
+    release, commit = Draft(name), command("git", "rev-parse", f"{revision}^{{commit}}", cwd=ROOT).strip()
+    if release.archive.exists():
+        shutil.copytree(Release(name).folder, release.folder, dirs_exist_ok=True)
+    elif not release.folder.exists():
+        release.folder.mkdir(parents=True)
         (release.folder / "commit").write_text(f"{commit}\n")
     if release.commit != commit:
         sys.exit(f"{name} was recorded from {release.commit}, not from {commit}; use another NAME")
@@ -109,6 +120,8 @@ def main(name, revision):
                 check_paths(Path(scratch).resolve(), part)
                 shutil.move(Path(scratch) / part, release.folder / part)
             print(f"recorded {name}/{part}", flush=True)
+    pack(release.folder, release.archive)
+    shutil.rmtree(release.folder)
 
 
 main(*sys.argv[1:])

@@ -16,7 +16,7 @@ from fedjob_protocol._messages.client_api import ModelOrigin
 from fedjob_protocol._privacy.identities import is_signed_by
 from fedjob_protocol._registry import workloads
 from fedjob_protocol._storage.job_folder import FolderError
-from tests.support.repository import ROOT
+from tests.released.releases import Release
 from tests.unit.aggregator.federation.harness import Hub, answering, refused
 from tests.unit.aggregator.federation.project_harness import SITES, STUDY, propose, queue, researcher, scope, stewards
 
@@ -399,7 +399,7 @@ async def test_a_lost_file_is_named_at_the_start(hub, sites, ada, tmp_path, file
 
 
 async def test_the_folder_of_a_released_hub_opens_whole_and_takes_a_project(tmp_path):
-    folder = shutil.copytree(ROOT / "tests/released/0.3.0/federation/hub/federations/heart", tmp_path / "heart")
+    folder = shutil.copytree(Release("0.3.0").folder / "federation/hub/federations/heart", tmp_path / "heart")
     ((data, offered),) = json.loads((folder / "offers/north.json").read_bytes())["offer"]["data"].items()
     async with Hub(folder) as hub:
         view = await hub.view()

@@ -10,8 +10,8 @@ from fedjob._local.folder import RunFolder
 from fedjob._page.data import JobPage
 from fedjob_operator._report.privacy import epsilon_text, privacy_line
 from tests.integration.steering import invoke
+from tests.released.releases import Release
 from tests.support.builders import a_job, digest_of
-from tests.support.repository import ROOT
 
 NOISE = {"unit": "Record", "noiseMultiplier": 2, "maxEpsilon": 4}
 LINE = (
@@ -21,7 +21,7 @@ LINE = (
 
 @pytest.fixture
 def plain(tmp_path):
-    folder = shutil.copytree(ROOT / "tests/released/0.1.0/stored/standbys", tmp_path / "run")
+    folder = shutil.copytree(Release("0.1.0").folder / "stored/standbys", tmp_path / "run")
     job = json.loads((folder / "job.json").read_text())
     ended = {**job["status"]["conditions"][0], "type": "Complete", "status": "True"}
     job["status"] |= {"phase": "Complete", "conditions": [ended], "currentRound": None}

@@ -7,12 +7,12 @@ import shutil
 import pytest
 
 from tests.integration.steering import invoke
-from tests.support.repository import ROOT
+from tests.released.releases import Release
 
 
 def stored(tmp_path, **status):
     """Copy a run of the release, with changes of its status."""
-    file = shutil.copytree(ROOT / "tests/released/0.1.0/stored/standbys", tmp_path / "run") / "job.json"
+    file = shutil.copytree(Release("0.1.0").folder / "stored/standbys", tmp_path / "run") / "job.json"
     job = json.loads(file.read_text())
     job["status"] |= {"phase": "Complete", **status}
     file.write_text(json.dumps(job))

@@ -1,6 +1,5 @@
 """The short form in which the API server stores a job's status."""
 
-import json
 import re
 
 import pytest
@@ -9,11 +8,12 @@ import yaml
 from fedjob_operator._adapters.kube.documents import JOBS
 from fedjob_operator._api.packed_status import PACKED, SOMETIMES_PACKED, pack, unpack
 from fedjob_operator._ports import UnreadableJobError
+from tests.released.releases import Release
 from tests.support.repository import ROOT
 from tests.unit.operator.adapters.kube.fake_api import FakeApi
 from tests.unit.operator.adapters.kube.test_store import document, store_on
 
-RELEASED = json.loads((ROOT / "tests/released/0.5.0/cluster.json").read_bytes())["job"]["status"]
+RELEASED = Release("0.5.0").read("cluster.json")["job"]["status"]
 STATUS = {**RELEASED, "acceptedBy": "0.6.0"}
 
 

@@ -1,1 +1,0 @@
-{"apiVersion": "fedjob.dev/v1alpha1", "kind": "FederatedJob", "metadata": {"name": "whole"}, "spec": {"rounds": 4, "model": {"name": "own"}, "data": {"name": "patients"}, "strategy": {"weighting": "Uniform"}, "evaluation": {"modes": []}, "clientGroups": [{"name": "sites", "external": {"federation": "heart"}, "trainer": "site_script.py"}], "privacy": {"secureAggregation": {}}}}
