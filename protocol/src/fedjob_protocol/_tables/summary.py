@@ -84,6 +84,8 @@ class Sign(StrEnum):
     """It is empty, so the dot of the formula leaves it out at this site."""
     VALID_LEVELS = "ValidLevels"
     """The rule of ``recode`` lists all its levels as valid."""
+    CHECKED = "Checked"
+    """The rule of ``recode`` says that it is right, however it stands out."""
 
 
 class Level(Answer):
