@@ -683,6 +683,15 @@ class CheckpointInfo(Answer):
     bytes: int
 
 
+class Damage(Answer):
+    """A newest checkpoint that is damaged or missing, and the intact one before it."""
+
+    problem: str
+    intact_round: int
+    intact_file: str
+    """Its absolute path at the aggregator."""
+
+
 class AggregatorState(Answer):
     """Answer of ``GET /v1/state``."""
 
@@ -698,6 +707,8 @@ class AggregatorState(Answer):
     """The round that was opened or committed last."""
     replica: ReplicaView | None = None
     """Role of this aggregator, if there are several."""
+    damage: Damage | None = Field(default=None, exclude_if=is_absent)
+    """If it is set, the aggregator opens no round, and serves only the earlier models."""
 
 
 class RoundLog(Answer):
