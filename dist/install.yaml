@@ -6,8 +6,8 @@ kind: Namespace
 metadata:
   name: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -22,8 +22,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -49,8 +49,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -71,8 +71,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: fedjob-operator
     app.kubernetes.io/part-of: fedjob
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: fedjob-0.7.0
   name: federatedjobs.fedjob.dev
 spec:
   group: fedjob.dev
@@ -5957,8 +5957,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: fedjob-operator
     app.kubernetes.io/part-of: fedjob
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: fedjob-0.7.0
   name: federations.fedjob.dev
 spec:
   group: fedjob.dev
@@ -6439,8 +6439,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-operator-jobs
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -6498,8 +6498,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-admin
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -6525,8 +6525,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-edit
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -6552,8 +6552,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-view
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -6579,8 +6579,8 @@ kind: ClusterRoleBinding
 metadata:
   name: fedjob-operator-jobs
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -6599,8 +6599,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -6628,8 +6628,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -6647,8 +6647,8 @@ metadata:
   name: fedjob-operator-metrics
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -6669,8 +6669,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -6686,8 +6686,8 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: fedjob-0.6.0
-        app.kubernetes.io/version: "0.6.0"
+        helm.sh/chart: fedjob-0.7.0
+        app.kubernetes.io/version: "0.7.0"
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/part-of: fedjob
         app.kubernetes.io/name: fedjob-operator
@@ -6705,10 +6705,10 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: fedjob.invalid/operator:0.6.0
+        image: fedjob.invalid/operator:0.7.0
         imagePullPolicy: IfNotPresent
         args:
-        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.6.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.6.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.6.0\"},\"code\":{\"image\":\"fedjob.invalid/code:0.6.0\",\"requirements\":true},\"fsGroup\":10001,\"giveWay\":true,\"gpu\":{\"fakeImage\":\"fedjob.invalid/client-torch-cpu:0.6.0\",\"image\":\"fedjob.invalid/client-cuda:0.6.0\",\"resources\":{\"requests\":{\"cpu\":\"2\",\"memory\":\"8Gi\"}}},\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"results\":{\"image\":\"fedjob.invalid/server:0.6.0\"},\"template\":{}}"
+        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.7.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.7.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.7.0\"},\"code\":{\"image\":\"fedjob.invalid/code:0.7.0\",\"requirements\":true},\"fsGroup\":10001,\"giveWay\":true,\"gpu\":{\"fakeImage\":\"fedjob.invalid/client-torch-cpu:0.7.0\",\"image\":\"fedjob.invalid/client-cuda:0.7.0\",\"resources\":{\"requests\":{\"cpu\":\"2\",\"memory\":\"8Gi\"}}},\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"results\":{\"image\":\"fedjob.invalid/server:0.7.0\"},\"template\":{}}"
         - --log-level=info
         - --log-format=text
         env:
@@ -6767,8 +6767,8 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: fedjob-operator.fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -6822,8 +6822,8 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: fedjob-operator.fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.6.0
-    app.kubernetes.io/version: "0.6.0"
+    helm.sh/chart: fedjob-0.7.0
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator

@@ -2,8 +2,8 @@ apiVersion: v2
 name: fedjob
 description: Federated learning on Kubernetes, one FederatedJob at a time
 type: application
-version: 0.6.0
-appVersion: "0.6.0"
+version: 0.7.0
+appVersion: "0.7.0"
 # Rules of the resource are written in CEL.
 kubeVersion: ">=1.30.0-0"
 keywords: [federated-learning, machine-learning, operator]

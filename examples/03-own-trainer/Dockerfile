@@ -1,6 +1,6 @@
 # The client's image with scikit-learn. Build it once; `fedjob submit --image` sends the trainer after each edit.
 #   docker build --tag registry.example.org/me/libraries:1 examples/03-own-trainer
-ARG BASE=fedjob.invalid/client:0.6.0
+ARG BASE=fedjob.invalid/client:0.7.0
 FROM ${BASE}
 USER root
 RUN pip install --no-cache-dir scikit-learn

@@ -19,7 +19,7 @@ spec:
       securityContext: {runAsNonRoot: true, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: make
-        image: fedjob.invalid/client:0.6.0
+        image: fedjob.invalid/client:0.7.0
         securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         command:
         - python

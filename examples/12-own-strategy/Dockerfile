@@ -1,6 +1,6 @@
 # The aggregator's image with the strategies in this folder.
 #   docker build -t my/aggregator:1 examples/12-own-strategy
-ARG AGGREGATOR=fedjob.invalid/aggregator:0.6.0
+ARG AGGREGATOR=fedjob.invalid/aggregator:0.7.0
 
 # The aggregator's environment has no pip, so use that of another environment.
 FROM ${AGGREGATOR} AS built

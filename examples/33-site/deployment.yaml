@@ -44,7 +44,7 @@ spec:
       securityContext: {runAsNonRoot: true, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: client
-        image: fedjob.invalid/client:0.6.0
+        image: fedjob.invalid/client:0.7.0
         env:
         - {name: SERVER_URL, value: "https://federation.example.org"}
         - {name: FEDJOB_HOST, value: 127.0.0.1}       # nothing outside the pod can connect to it

@@ -34,7 +34,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
       - name: client
-        image: fedjob.invalid/client-cuda:0.6.0     # without a GPU: client, and no limit below
+        image: fedjob.invalid/client-cuda:0.7.0     # without a GPU: client, and no limit below
         # The site joins once you have run: kubectl exec -it deployment/agent -- fedjob-client consent
         args: [join, /invitation/invitation, --data, patients=/data/patients.csv, --await-consent]
         env:

@@ -34,7 +34,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
           - name: next-job
-            image: fedjob.invalid/operator:0.6.0   # the image of your operator, which has Python and PyYAML
+            image: fedjob.invalid/operator:0.7.0   # the image of your operator, which has Python and PyYAML
             command: [python, /weekly/next_job.py, /weekly/job.yaml, $(NAME)]
             env:
             - name: NAME                           # the same if the pod is repeated

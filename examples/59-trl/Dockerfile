@@ -1,7 +1,7 @@
 # The client's image with PyTorch, TRL, the base model and the script of this example:
 #   docker build --tag registry.example.org/me/help-desk:1 examples/59-trl
 # For GPUs, pass the image client-torch with --build-arg BASE.
-ARG BASE=fedjob.invalid/client-torch-cpu:0.6.0
+ARG BASE=fedjob.invalid/client-torch-cpu:0.7.0
 FROM ${BASE}
 USER root
 ENV HF_HUB_CACHE=/opt/models

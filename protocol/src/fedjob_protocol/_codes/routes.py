@@ -6,7 +6,7 @@ from typing import Final
 
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 """Version of all packages, equal to the file VERSION. Metadata cannot tell it: several distributions hold this file."""
 
 PROTOCOL_VERSION: Final = 2
