@@ -11,13 +11,19 @@ import shutil
 import stat
 import tarfile
 import zlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Final
 
+from typing_extensions import override
+
 PACKAGES_FOLDER: Final = ".fedjob-packages"
 MAX_FILES: Final = 21_000
+MAX_FOLDERS: Final = 50_000
+MAX_NAME_LENGTH: Final = 1024
+MAX_ENTRY_BYTES: Final = 64 << 10
+"""The limit of a member's headers, which have its name and its attributes."""
 MAX_CODE_BYTES: Final = 1 << 30
 """Research repositories often have hundreds of megabytes of results beside their code."""
 MAX_UNPACKED_BYTES: Final = 256 << 20
@@ -72,14 +78,55 @@ def read_bundle(source: IO[bytes]) -> Iterator[tuple[str, int, IO[bytes]]]:
         yield name, entry.size, content
 
 
+class _Archive(gzip.GzipFile):
+    """Limits the headers of each member: `tarfile` reads them whole, whatever length they state."""
+
+    _allowed_bytes: int | None = MAX_ENTRY_BYTES
+    """``None`` while a content is read."""
+
+    @override
+    def read(self, size: int | None = -1) -> bytes:
+        if self._allowed_bytes is not None:
+            if size is None or not 0 <= size <= self._allowed_bytes:
+                raise ValueError(f"the name and attributes of a member have more than {MAX_ENTRY_BYTES} bytes")
+            self._allowed_bytes -= size
+        return super().read(size)
+
+    def entries(self, tar: tarfile.TarFile) -> Iterator[tarfile.TarInfo]:
+        """Yield the entries, which `tarfile` would also collect."""
+        while entry := tar.next():
+            tar.members.clear()
+            tar.pax_headers = {}
+            self._allowed_bytes = None
+            yield entry
+            self._allowed_bytes = MAX_ENTRY_BYTES
+
+
+def _without_folders(entries: Iterable[tarfile.TarInfo]) -> Iterator[tarfile.TarInfo]:
+    """Limit the names, and the folders that are listed or only part of a name."""
+    num_listed = 0
+    named = {""}
+    for entry in entries:
+        if len(entry.name) > MAX_NAME_LENGTH:
+            raise ValueError(f"the name {entry.name[:80]!r}… has more than {MAX_NAME_LENGTH} characters")
+        folder = entry.name
+        while (folder := folder.rpartition("/")[0]) not in named:
+            named.add(folder)
+        num_listed += entry.isdir()
+        if max(num_listed, len(named)) > MAX_FOLDERS:
+            raise ValueError(f"it has more than {MAX_FOLDERS} folders")
+        if not entry.isdir():
+            yield entry
+
+
 def _members(source: IO[bytes], code_bytes: int) -> Iterator[tuple[str, tarfile.TarInfo, IO[bytes]]]:
     sizes = {"code": 0, "packages": 0}
     limits = {"code": code_bytes, "packages": MAX_BUNDLE_BYTES - MAX_CODE_BYTES}
-    with _whole(), tarfile.open(fileobj=source, mode="r:gz") as tar:
-        for count, entry in enumerate((entry for entry in tar if not entry.isdir()), start=1):
+    with _whole(), _Archive(fileobj=source, mode="rb") as archive, tarfile.open(fileobj=archive, mode="r:") as tar:
+        for count, entry in enumerate(_without_folders(archive.entries(tar)), start=1):
             name = entry.name.removeprefix("./")
             is_inside = {"", ".", ".."}.isdisjoint(name.split("/"))  # an absolute path begins with an empty part
-            content = tar.extractfile(entry) if is_inside and entry.isfile() else None
+            content = tar.extractfile(entry) if is_inside and entry.isfile() and entry.size >= 0 else None
             if content is None:
                 raise ValueError(f"{entry.name!r} is not a regular file inside the folder")
             kind = "packages" if is_package_file(name) else "code"
@@ -97,6 +144,8 @@ def extract_bundle(path: Path, digest: str, *, code: Path, packages: Path | None
     Raises:
         ValueError: If it has another digest, or as `read_bundle` does.
     """
+    if (size := path.stat().st_size) > MAX_BUNDLE_BYTES:
+        raise ValueError(f"it has {size} bytes, more than {MAX_BUNDLE_BYTES}")
     _check_digest(bundle_digest(path), digest)
     with _whole(), path.open("rb") as source:
         for name, entry, content in _members(source, MAX_CODE_BYTES):
