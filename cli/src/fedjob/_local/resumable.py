@@ -15,11 +15,13 @@ from fedjob._local.large_files import content_of
 from fedjob_operator._adapters.run_folder import aggregator_folders
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.lifecycle.damage import damage_message
 from fedjob_operator._core.state.clients import client_group, client_titles
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._numerics.tensors import read_header, xxh3_of
-from fedjob_protocol._storage.job_folder import LOCK_FILE, LOCK_SECONDS, FolderError, inspect_folder
+from fedjob_protocol._numerics.tensors import xxh3_of
+from fedjob_protocol._storage.checked_arrays import decode_checked
+from fedjob_protocol._storage.job_folder import LOCK_FILE, LOCK_SECONDS, FolderError, inspect_folder, newest_damage
 from fedjob_protocol.aggregator_api import CheckpointInfo
 
 _REMEDY: Final = "restore it, or start a new job from the last model with model.initFrom"
@@ -40,9 +42,9 @@ def check_resumable(path: Path, job: FederatedJob) -> None:
         problems = [f"{error.reason}: {error}" for error in errors]
         for file in sorted(path.glob("clients/*/client-*/*.safetensors")):
             try:
-                read_header(content_of(file))
+                decode_checked(content_of(file))
             except Refusal as refusal:
-                problems.append(f"{file} is damaged: {refusal}; {_REMEDY}")
+                problems.append(f"{file} cannot be read: {refusal}; {_REMEDY}")
         damaged = filter(_is_damaged, sorted(path.glob("clients/*/*/trainer-*.state")))
         problems += [f"{file} is damaged; {_REMEDY}" for file in damaged]
         if not problems and (lacking := _clients_without_state(path, job)):
@@ -73,10 +75,13 @@ def _aggregator_error(folder: Path, job: FederatedJob) -> FolderError | None:
         with FileLock(lock, timeout=LOCK_SECONDS) if lock.exists() else nullcontext():
             is_replica = job.spec.aggregator.replicas > 1
             manifest = inspect_folder(folder, job.metadata.uid, is_replica=is_replica)
+            damage = newest_damage(folder, manifest)
     except Timeout:
         return FolderError(Reason.FOLDER_IN_USE, f"{folder} is used by another aggregator; stop it")
     except FolderError as error:
         return error
+    if damage:
+        return FolderError(Reason.CHECKPOINT_LOST, damage_message(job, damage, is_on_cluster=False))
     is_of_earlier_start = (manifest.restart or 0) < job.restart.number
     checkpoint = None if is_of_earlier_start else manifest.committed
     if _fits_status(checkpoint, job):

@@ -14,7 +14,7 @@ from typing import Any, Final
 from fedjob._errors import FedjobError
 from fedjob._manifest.fields import fields_of
 from fedjob._results.description import describe_source, hosts, timeline
-from fedjob._results.models import choose_round
+from fedjob._results.models import choose_round, read_model
 from fedjob._results.progress import position_text
 from fedjob._results.report import read_report
 from fedjob._results.source import Source
@@ -141,7 +141,8 @@ class JobPage:
         """
         job = self._source.load()
         number = choose_round(job, which)
-        content, _origin = self._source.model(job, number)
+        digest = next((record.digest for record in self._source.rounds(job) if record.round == number), None)
+        content, _path, _header = read_model(self._source, job, number, digest)
         return f"{job.metadata.name}-round-{number}.safetensors", content
 
 

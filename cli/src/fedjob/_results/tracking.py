@@ -19,6 +19,7 @@ from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
 from fedjob._local.folder import RunFolder
 from fedjob._manifest.fields import fields_of
 from fedjob._observer import observed_thread, observer, warn
+from fedjob._results.models import read_model
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_name
@@ -298,8 +299,10 @@ class Tracking:
         job = self._folder.load()
         model = None
         if kept := resulting_model(job):
-            with suppress(FedjobError):  # it was deleted
-                model = self._folder.checkpoint(job, kept.round)
+            try:
+                model = Path(read_model(self._folder, job, kept.round, kept.digest)[1])
+            except FedjobError as error:
+                warn(f"fedjob: the trackers get no model: {error}")
         self._for_each_tracker(lambda tracker: tracker.finish(job, model))
 
     def _send_new_rounds(self) -> None:

@@ -114,6 +114,12 @@ def _give_up(reason: Reason, problem: str, code: int) -> NoReturn:
     exit_now(code)
 
 
+def _restart(problem: str) -> NoReturn:
+    """End as in a crash. The next start verifies the folder, and then reports the damage or copies from a standby."""
+    sys.stderr.write(f"{PROGRAM}: {problem}; ending, so that the next start verifies all checkpoints\n")
+    exit_now(EXIT_FATAL)
+
+
 def _pod_tls(settings: Settings) -> tuple[str | None, ssl.SSLContext | None]:
     """In a pod, return the job's CA certificate and the context to serve with; exit if they are invalid."""
     try:
@@ -176,6 +182,7 @@ def serve(
         sys.stderr.write(f"{PROGRAM}: {error}\n")
         leave_termination(os.environ, error.reason, str(error))
         exit_now(EXIT_FATAL)
+    service.store.on_damage = _restart
 
     # If the public port gets TLS, the operator, which runs on this machine, gets a plain port on loopback.
     plain = listening if settings.tls_cert is None else listen(loopback_for(settings.host), 0)

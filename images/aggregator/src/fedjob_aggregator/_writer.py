@@ -98,8 +98,11 @@ class Writer:
         """Return the algorithm's step from a round's base; ``None`` if there is no such model, as in round 0.
 
         Raises:
-            Refusal: ``bad-request``: the algorithm cannot take it; ``storage-full``: the base cannot be read.
+            Refusal: ``bad-request``: the algorithm cannot take it; ``storage-full``: the base cannot be read;
+                ``wrong-base``: the newest checkpoint is damaged.
         """
+        if self._store.damage:
+            raise Refusal(ErrorCode.WRONG_BASE, self._store.damage.problem)
         base = self._store.find(str(spec.base.round)) if spec.base else None
         try:
             return step_from(self._store, as_algorithm(strategy), self._store.last_round + 1, base) if base else None

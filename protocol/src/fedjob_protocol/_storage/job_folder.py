@@ -8,9 +8,10 @@ Every format keeps its number in the field ``format`` of ``manifest.json``, so t
 
 import json
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Final, TypeAlias
 
 from pydantic import Field, ValidationError
 
@@ -24,6 +25,7 @@ from fedjob_protocol.aggregator_api import (
     STATE_KEY,
     CheckpointInfo,
     ClientReplacements,
+    Damage,
     RoundRecord,
     checkpoint_name,
     state_name,
@@ -37,6 +39,9 @@ LOCK_FILE: Final = ".lock"
 LOCK_SECONDS: Final = 10.0
 """Time for a terminating predecessor to release the folder."""
 _LINE = re.compile(rb'\{"round":(\d+),.*\}')
+
+FileDigest: TypeAlias = Callable[[Path], str]
+"""Returns the SHA-256 of a file."""
 
 
 class FolderError(FedJobError):
@@ -118,7 +123,7 @@ def parse_manifest(path: Path) -> FolderManifest:
 
 
 def inspect_folder(folder: Path, job_uid: str | None, *, is_replica: bool = False) -> FolderManifest:
-    """Return the manifest of a folder that has all that a job needs to continue. The caller holds its lock.
+    """Return the manifest of a folder whose lock the caller holds. `newest_damage` checks its checkpoint.
 
     Args:
         folder: The folder; an empty or missing one is a new one.
@@ -137,8 +142,6 @@ def inspect_folder(folder: Path, job_uid: str | None, *, is_replica: bool = Fals
     if job_uid is not None and manifest.job_uid not in {None, job_uid}:
         message = f"the folder {folder} belongs to job {manifest.job_uid}, not to {job_uid}; use another one"
         raise FolderError(Reason.FOREIGN_VOLUME, message)
-    if manifest.committed is not None and (problem := checkpoint_problem(folder, manifest.committed)):
-        raise FolderError(Reason.CHECKPOINT_LOST, f"{problem}; restore the file or start another job")
     _check_log(folder / ROUND_LOG_NAME, manifest, is_replica=is_replica)
     return manifest.model_copy(update={"job_uid": manifest.job_uid or job_uid})
 
@@ -188,16 +191,33 @@ def _wrong_line(path: Path, number: int) -> FolderError:
     return FolderError(Reason.CHECKPOINT_LOST, message)
 
 
-def checkpoint_problem(folder: Path, info: CheckpointInfo) -> str | None:
+def newest_damage(folder: Path, manifest: FolderManifest, digest_of: FileDigest = sha256_of) -> Damage | None:
+    """Return what is wrong with the newest checkpoint; ``None`` if a job can continue from it.
+
+    Raises:
+        FolderError: ``CheckpointLost``: the checkpoint before it is not intact either.
+        OSError: A file cannot be read.
+    """
+    problem = checkpoint_problem(folder, manifest.committed, digest_of) if manifest.committed else None
+    if problem is None:
+        return None
+    previous = manifest.previous
+    if previous is None or checkpoint_problem(folder, previous):
+        raise FolderError(Reason.CHECKPOINT_LOST, f"{problem}; restore the file or start another job")
+    file = folder.absolute() / checkpoint_name(previous.round)
+    return Damage(problem=problem, intact_round=previous.round, intact_file=str(file))
+
+
+def checkpoint_problem(folder: Path, info: CheckpointInfo, digest_of: FileDigest = sha256_of) -> str | None:
     """Return how a checkpoint or its strategy's state differs from what was committed; ``None`` if neither does."""
     path = folder / checkpoint_name(info.round)
-    if problem := _file_problem(path, info.digest, "checkpoint"):
+    if problem := _file_problem(path, info.digest, "checkpoint", digest_of):
         return problem
     with path.open("rb") as file:
         state_digest = file_header(file, info.bytes).metadata.get(STATE_KEY)
     if state_digest is None:
         return None
-    return _file_problem(folder / state_name(info.round), state_digest, "strategy's state")
+    return _file_problem(folder / state_name(info.round), state_digest, "strategy's state", digest_of)
 
 
 def file_header(file: IO[bytes], total_bytes: int) -> Header:
@@ -211,9 +231,9 @@ def file_header(file: IO[bytes], total_bytes: int) -> Header:
     return parse_header(head, total_bytes)
 
 
-def _file_problem(path: Path, expected: str, kind: str) -> str | None:
+def _file_problem(path: Path, expected: str, kind: str, digest_of: FileDigest) -> str | None:
     try:
-        digest = sha256_of(path)
+        digest = digest_of(path)
     except FileNotFoundError:
         return f"the {kind} {path} is missing"
-    return None if digest == expected else f"the {kind} {path} has {digest}, {expected} was committed"
+    return None if digest == expected else f"the {kind} {path} is damaged: it has {digest}, not {expected}"

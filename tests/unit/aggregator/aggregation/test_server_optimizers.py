@@ -7,8 +7,7 @@ import numpy as np
 import pytest
 import safetensors.numpy
 
-from fedjob_aggregator._storage.checkpoints import CheckpointStore, FolderError
-from fedjob_protocol._codes.reasons import Reason
+from fedjob_aggregator._storage.checkpoints import CheckpointStore
 from fedjob_protocol._numerics.tensors import decode
 from fedjob_protocol._steps.lazy_arrays import BLOCK_ELEMENTS
 from fedjob_protocol.aggregator_api import BASE_KEY, PARENT_KEY
@@ -134,9 +133,10 @@ async def test_a_state_that_is_damaged_is_never_used(damage, tmp_path):
         file.unlink()
     else:
         file.write_bytes(file.read_bytes()[:-1] + b"\x7f")
-    with pytest.raises(FolderError, match="strategy's state") as caught:
-        CheckpointStore(tmp_path)
-    assert caught.value.reason is Reason.CHECKPOINT_LOST
+    async with running(tmp_path) as api:
+        status, problem, _ = await api.open(3, strategy={"name": "FedAdam"})
+    assert (status, problem["code"]) == (409, "wrong-base")
+    assert "strategy's state" in problem["detail"]
 
 
 async def test_a_damaged_state_of_the_previous_model_drops_only_that_model(tmp_path):

@@ -296,6 +296,11 @@ def test_a_damaged_newest_checkpoint_is_never_served(folder, change):
     else:
         path.unlink()
         before.remove(path.name)
+    store = opened(folder)
+    assert path.name in store.damage.problem
+    assert (store.find("2"), store.find("1").round, store.damage.intact_round) == (None, 1, 1)
+    store.close()
+    damage(Path(store.damage.intact_file))
     assert failure(folder).reason is Reason.CHECKPOINT_LOST
     assert files(folder) == before
 

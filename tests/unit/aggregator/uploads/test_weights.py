@@ -18,7 +18,7 @@ from fedjob_protocol._numerics.halves import halve, key_of, widened
 from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol._numerics.tensors import DType, encode, xxh3_of
 from fedjob_protocol.aggregator_api import TrainingReport, checkpoint_name
-from tests.support.waiting import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS, async_wait_until
 from tests.unit.aggregator.harness import JOB, running
 
 SHAPES = {"a": (613, 587), "b": (5,), "c": (0, 3), "d": (3, 7001), "e": (), "f": (2,)}
@@ -141,8 +141,14 @@ async def test_a_checkpoint_that_the_disk_has_damaged_is_refused(tmp_path, form,
         with (tmp_path / checkpoint_name(0)).open("r+b") as file:
             file.seek(400_000)
             file.write(b"damaged!")
-        with pytest.raises(TransferError, match="has the digest"):
-            await download(api, form)
+        found = []
+        api.service.store.on_damage = found.append
+        downloading = asyncio.create_task(download(api, form))
+        await async_wait_until(lambda: found, "the aggregator's finding")
+        downloading.cancel()  # it tries again and again, since this aggregator is not restarted
+        with pytest.raises((asyncio.CancelledError, TransferError)):
+            await downloading
+        assert "round-000000.safetensors is damaged" in found[0]
 
     async with running(tmp_path) as api:
         await start(api)

@@ -51,6 +51,7 @@ from fedjob_protocol._privacy.credentials import named_range
 from fedjob_protocol._privacy.secure_api import MASKED_MEDIA_TYPE, Seeds
 from fedjob_protocol._steps.checkpoint import SHARED_KEY
 from fedjob_protocol.aggregator_api import (
+    CHECKPOINT_FOLDER,
     MAX_EVALUATION_BYTES,
     STATE_KEY,
     AggregatorState,
@@ -246,13 +247,15 @@ def _add_model_routes(router: APIRouter, service: Service) -> None:
         name = request.path_params["which"]
         opened = service.state.current
         if name == routes.INITIAL and opened is not None and opened.spec.initial_model is not None:
-            return await _initial_model(opened.spec.initial_model, request)
+            return await _initial_model(opened.spec.initial_model, opened.spec.max_model_bytes, request)
         info = service.find(name)
         try:
             if info is not None:
                 return await model_response(service, info, request)
         except FileNotFoundError:  # pruned in the meantime
             pass
+        if damage := service.store.damage:
+            raise Refusal(ErrorCode.NOT_FOUND, f"{damage.problem}; the model of round {damage.intact_round} is intact")
         kept = "only the two newest models, the best one and those of aggregator.storage.keepEveryRounds are kept"
         raise Refusal(ErrorCode.NOT_FOUND, f"there is no model {name[:80]!r}: {kept}")
 
@@ -267,7 +270,7 @@ def _add_model_routes(router: APIRouter, service: Service) -> None:
         number = whole_number(request.path_params["which"], "the round", MAX_ROUND)
         if number <= service.state.committed:
             with suppress(FileNotFoundError):
-                return file_response(step_file(service.store.folder, number), request, {})
+                return file_response(step_file(service.store.folder, number).open("rb"), request, {})
         raise Refusal(ErrorCode.NOT_FOUND, f"the step of round {number} is not kept; download the model")
 
     @router.get(routes.MODEL_HALVES_PATH, **described(None, parameters=[which]))
@@ -326,11 +329,18 @@ def _shared_state(service: Service, request: Request) -> Response:
             is_for_sites = SHARED_KEY in metadata
             if is_for_sites:
                 headers = model_headers(digest=metadata[STATE_KEY], round_number=info.round)
-                return file_response(store.folder / state_name(info.round), request, headers)
+                return file_response(store.open(state_name(info.round)), request, headers)
     raise Refusal(ErrorCode.NOT_FOUND, f"there is no model {name[:80]!r} with a state for the sites")
 
 
-async def _initial_model(model: InitialModel, request: Request) -> Response:
+def _initial_file(file: Path, max_bytes: int, request: Request) -> Response:
+    if (size := file.stat().st_size) > max_bytes:
+        raise Refusal(ErrorCode.TOO_LARGE, f"{file} has {size} bytes, the limit is {max_bytes}; raise model.maxBytes")
+    headers = model_headers(sha256_of(file), round_number=0)
+    return file_response(file.open("rb"), request, headers)
+
+
+async def _initial_model(model: InitialModel, max_bytes: int, request: Request) -> Response:
     """Return the model that a member starts the job with, from a file or another job's aggregator."""
     if model.location.startswith(("http://", "https://")):
         from fedjob_aggregator._http.proxy import Forwarded  # noqa: PLC0415 - aiohttp takes a while to import
@@ -339,8 +349,7 @@ async def _initial_model(model: InitialModel, request: Request) -> Response:
         headers |= {name: request.headers[name] for name in ("Range", "If-Range") if name in request.headers}
         return Forwarded("GET", model.location, headers, authority=model.authority, name="the server of initFrom")
     try:
-        digest = await asyncio.to_thread(sha256_of, Path(model.location))
-        return file_response(Path(model.location), request, model_headers(digest, round_number=0))
+        return await asyncio.to_thread(_initial_file, Path(model.location), max_bytes, request)
     except OSError as error:
         raise Refusal(ErrorCode.NOT_FOUND, f"{model.location}: {error.strerror or error}") from error
 
@@ -366,8 +375,8 @@ def _add_replication_routes(router: APIRouter, service: Service) -> None:
     @router.get(routes.COPY_PATH, **described(None, parameters=[file]))
     async def copy(request: Request) -> Response:
         """Return a file of a checkpoint or of a strategy's state, acknowledged or not."""
-        path = service.store.staging_folder / request.path_params["file"]
+        name = request.path_params["file"]
         try:
-            return file_response(path, request, headers={})
+            return file_response(service.store.open(f"{CHECKPOINT_FOLDER}/{name}"), request, headers={})
         except (OSError, ValueError):  # ValueError: the name has a null character
-            raise Refusal(ErrorCode.NOT_FOUND, f"there is no file {path.name[:80]!r}") from None
+            raise Refusal(ErrorCode.NOT_FOUND, f"there is no file {name[:80]!r}") from None

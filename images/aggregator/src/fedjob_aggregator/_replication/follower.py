@@ -293,7 +293,7 @@ class ReplicaStore(CheckpointStore):
                 continue
             name = checkpoint_name(info.round)
             try:
-                self._disk.write_new(self.folder / name, peer.file(name, info))
+                self._store_file(name, peer.file(name, info))
             except UnusableFileError as error:  # the rounds do not depend on it, so it must not stop them
                 _log.warning("cannot copy the kept model of round %d: %s", info.round, error)
                 self._unusable |= {(holdings.boot_id, info.digest)}
@@ -345,11 +345,11 @@ class ReplicaStore(CheckpointStore):
     def _copy_files(self, peer: Peer, info: CheckpointInfo) -> None:
         """Copy a checkpoint and the strategy's state, which count once the manifest names them."""
         name = checkpoint_name(info.round)
-        self._disk.write_new(self.folder / name, peer.file(name, info))
+        self._store_file(name, peer.file(name, info))
         state = self.state_of(info)
         if state is not None:
             name = state_name(info.round)
-            self._disk.write_new(self.folder / name, peer.file(name, state))
+            self._store_file(name, peer.file(name, state))
 
     def _copy_log(self, peer: Peer, last: int) -> None:
         """Copy the complete records up to a round."""

@@ -228,6 +228,7 @@ class RoundService:
         """Return the answer of ``GET /v1/state``."""
         manifest = self.store.manifest
         answer = overview(self.state, committed=manifest.committed, best=manifest.best, now=time.monotonic())
+        answer = answer.model_copy(update={"damage": self.store.damage})
         return answer if self._replica is None else self._replica.overview(answer, self.state, self.view)
 
     def _is_changing(self, round_number: int, settled: int | None, phase: str | None) -> bool:

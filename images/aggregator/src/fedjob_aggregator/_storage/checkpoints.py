@@ -4,7 +4,7 @@ After a crash at any moment the folder is as it was before the current step, or 
 
 A checkpoint's metadata hold its round and the digest of its parent, and nothing that differs between equal runs. So the
 SHA-256 of the file identifies the model and its whole history. If a strategy has state, it is in a second file, whose
-digest is in the metadata as well.
+digest is in the metadata as well. Each later read of these files is verified too, by `checked_files`.
 
 Order of a commit: state, checkpoint, and the manifest with the round's record, each written, fsynced and
 renamed, and its folder fsynced. Only then are old checkpoints removed. A checkpoint counts once the manifest names it.
@@ -13,18 +13,21 @@ The newest round's record is *pending* in the manifest, and enters the round log
 *stamp* is the term of the newest checkpoint.
 """
 
+import io
 import logging
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, suppress
+from functools import partial
 from itertools import chain
 from operator import attrgetter
 from pathlib import Path
-from typing import IO, Any, ClassVar, NamedTuple
+from typing import IO, Any, ClassVar, NamedTuple, NoReturn
 
 from filelock import FileLock, Timeout
 
 from fedjob_aggregator._storage.background_digest import BackgroundDigest
+from fedjob_aggregator._storage.checked_files import CheckedFile, Pages
 from fedjob_aggregator._storage.disk import TEMPORARY_SUFFIX, Disk
 from fedjob_aggregator._storage.failure_log import FailureLog
 from fedjob_aggregator._storage.round_log import RoundLogFile
@@ -32,7 +35,7 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._numerics.halves import Halves, halves_among
 from fedjob_protocol._numerics.tensor_description import statistics_among
-from fedjob_protocol._numerics.tensors import TensorSchema, header_bytes
+from fedjob_protocol._numerics.tensors import BLOCK_BYTES, Digest, TensorSchema, header_bytes
 from fedjob_protocol._storage.job_folder import (
     FORMAT,
     LOCK_FILE,
@@ -44,6 +47,7 @@ from fedjob_protocol._storage.job_folder import (
     checkpoint_problem,
     file_header,
     inspect_folder,
+    newest_damage,
     with_checksum,
 )
 from fedjob_protocol._tables.preparation import PREPARATION_KEY
@@ -81,7 +85,8 @@ class CheckpointStore:
     Creates the folder if it does not exist. ``job_uid`` is the expected owner; ``None`` accepts any.
 
     Raises:
-        FolderError: ``FolderInUse``, ``ForeignVolume``, ``CheckpointLost``: a file is damaged or missing;
+        FolderError: ``FolderInUse``, ``ForeignVolume``, ``CheckpointLost``: a file is damaged or missing, unless
+            `damage` can name an intact model;
             ``CheckpointFailed``: the folder cannot be written; ``UnsupportedFormat``.
     """
 
@@ -98,6 +103,10 @@ class CheckpointStore:
         """The names of the tensors that may be variances, once `statistics` has read the model's description."""
         self._halves: Halves = {}
         self._disk = disk or Disk()
+        self._pages: dict[str, Pages] = {}
+        """By the name of each file that this process has written or verified: all from which a round may start."""
+        self.on_damage: Callable[[str], None] = _log.error
+        """Called in the reader's thread with the problem, before the read fails."""
         self.staging_folder = folder / CHECKPOINT_FOLDER
         """Folder of the checkpoints; uploads may be staged there, too."""
         self._manifest_file = folder / MANIFEST_FILE
@@ -107,6 +116,10 @@ class CheckpointStore:
             self._lock = _locked(folder / LOCK_FILE)
             try:
                 self.manifest = inspect_folder(folder, job_uid, is_replica=self.is_replica)
+                self.damage = newest_damage(folder, self.manifest, self._digest_of)
+                """If it is set, the folder is only good for its earlier models."""
+                if self.damage and self.is_replica:
+                    raise FolderError(Reason.CHECKPOINT_LOST, self.damage.problem)  # noqa: TRY301 - frees the lock
                 self.staging_folder.mkdir(exist_ok=True)
                 self._drop_damaged()
                 self.tensors = self._read_tensors()
@@ -138,18 +151,25 @@ class CheckpointStore:
     def find(self, which: str) -> CheckpointInfo | None:
         """Return the checkpoint called ``best`` or by a round's number, if it is kept."""
         manifest = self.manifest
-        if which == "best":
-            return manifest.best
         kept = (manifest.committed, manifest.previous, manifest.best, manifest.initial, *manifest.kept)
-        return next((info for info in kept if info is not None and str(info.round) == which), None)
+        numbered = (info for info in kept if info is not None and str(info.round) == which)
+        found = manifest.best if which == "best" else next(numbered, None)
+        return None if self.damage and found == manifest.committed else found
 
     def open(self, name: str) -> IO[bytes]:
         """Open a file called `checkpoint_name` or `state_name`; it stays readable when it is removed in the meantime.
 
         Raises:
-            OSError: It is gone.
+            OSError: It is gone; or, when it is read, it is damaged.
         """
-        return open(f"{self.folder}/{name}", "rb", buffering=0)  # noqa: PTH123 - a `Path` costs more than the call
+        try:
+            file = io.FileIO(f"{self.folder}/{name}")  # a `Path` costs more than the call
+        except FileNotFoundError:
+            if name in self._pages:
+                self.on_damage(f"{self.folder / name} is missing")
+            raise
+        pages = self._pages.get(name)  # the readers of any other file check its digest
+        return file if pages is None else CheckedFile(file, pages, self._refuse)
 
     def state_of(self, info: CheckpointInfo) -> CheckpointInfo | None:
         """Return round, digest and size of the strategy's state that belongs to a checkpoint, if there is any.
@@ -346,8 +366,29 @@ class CheckpointStore:
                 yield block
 
         with closing(digest):
-            self._disk.write_new(self.folder / name, blocks())
+            self._store_file(name, blocks())
         return digest.digest(), len(head) + tensors.total_bytes
+
+    def _store_file(self, name: str, blocks: Iterable[memoryview]) -> None:
+        """Write a file whose digest is taken from these blocks."""
+        pages = Pages()
+        self._pages.pop(name, None)
+        self._disk.write_new(self.folder / name, pages.taken_from(blocks))
+        self._pages[name] = pages
+
+    def _digest_of(self, path: Path) -> str:
+        """Return the digest of a file, and keep the checksums of the same bytes."""
+        digest = Digest()
+        pages = Pages()
+        with path.open("rb") as file:
+            for block in pages.taken_from(map(memoryview, iter(partial(file.read, BLOCK_BYTES), b""))):
+                digest.update(block)
+        self._pages[path.relative_to(self.folder).as_posix()] = pages
+        return digest.digest()
+
+    def _refuse(self, problem: str) -> NoReturn:
+        self.on_damage(problem)
+        raise OSError(problem)
 
     def _kept_with(self, newest: CheckpointInfo, record: RoundRecord) -> tuple[CheckpointInfo, ...]:
         """Return the kept models once a round is the newest. A former standby may have copied later ones."""
@@ -375,7 +416,7 @@ class CheckpointStore:
             info: CheckpointInfo | None = getattr(self.manifest, name)
             if info is None or info == committed:
                 continue
-            problem = checkpoint_problem(self.folder, info)
+            problem = checkpoint_problem(self.folder, info, self._digest_of)
             if problem is not None:
                 _log.warning("dropping the %s checkpoint: %s", name, problem)
                 self.manifest = self.manifest.model_copy(update={name: None})
@@ -391,7 +432,7 @@ class CheckpointStore:
         return exists
 
     def _read_tensors(self) -> TensorSchema | None:
-        committed = self.manifest.committed
+        committed = self.manifest.previous if self.damage else self.manifest.committed
         if committed is None:
             return None
         with self.open(checkpoint_name(committed.round)) as file:
@@ -418,6 +459,7 @@ class CheckpointStore:
             for name in (checkpoint_name, state_name)
         }
         kept |= {checkpoint_name(info.round) for info in self.manifest.kept}
+        self._pages = {name: pages for name, pages in self._pages.items() if name in kept}
         with suppress(OSError):
             for name in os.listdir(self.staging_folder):  # noqa: PTH208 - as in `open`
                 is_tensor_file = name.startswith("round-") and ".safetensors" in name  # also with a temporary suffix

@@ -15,7 +15,7 @@ from fedjob_client._training.personal import Folder, needed_rounds
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Params
 from fedjob_protocol._codes.errors import Refusal
-from fedjob_protocol._numerics.tensors import decode, encode_chunks
+from fedjob_protocol._storage.checked_arrays import decode_checked, encode_checked
 from fedjob_protocol._storage.durable import write_durably
 
 _NAME: Final = re.compile(r"model-(?P<round>\d+)\.(safetensors|problem)")
@@ -57,7 +57,7 @@ class LoneModels:
                 digest, _, problem = data.decode().partition("\n")
                 model = LoneModel(problem=problem)
             else:
-                params, metadata = decode(data)
+                params, metadata = decode_checked(data)
                 digest = metadata.get("job", "")
                 model = LoneModel(params=params, rounds=int(metadata["rounds"]))
         except (OSError, Refusal, KeyError, ValueError) as error:
@@ -75,7 +75,7 @@ class LoneModels:
                 if file_round not in needed:
                     file.unlink()
             if model.problem is None:
-                chunks = encode_chunks(model.params, {"rounds": str(model.rounds), "job": digest})
+                chunks = encode_checked(model.params, {"rounds": str(model.rounds), "job": digest})
                 write_durably(self.folder / f"model-{number}.safetensors", chunks)
             else:
                 write_durably(self.folder / f"model-{number}.problem", [f"{digest}\n{model.problem}".encode()])

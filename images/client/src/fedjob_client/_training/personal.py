@@ -19,7 +19,7 @@ from fedjob_client._reproducibility.keras_names import numbered_anew
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
 from fedjob_protocol._codes.errors import Refusal
-from fedjob_protocol._numerics.tensors import decode, encode
+from fedjob_protocol._storage.checked_arrays import decode_checked, encode_checked
 from fedjob_protocol._storage.durable import DEFAULT_MODE, write_durably
 
 SUFFIX: Final = ".safetensors"
@@ -44,16 +44,16 @@ class Folder(Store):
     def __getitem__(self, number: int) -> Params:
         file = self._file(number)
         try:
-            arrays, _metadata = decode(file.read_bytes())
-            return dict(arrays)
+            arrays, _metadata = decode_checked(file.read_bytes())
         except (OSError, Refusal) as error:
             raise DataError(f"cannot read personal layers from {file}: {error}; restore the file") from error
+        return arrays
 
     @override
     def __setitem__(self, number: int, values: Params) -> None:
         file = self._file(number)
         try:
-            write_durably(file, [encode(values)], temporary=file.with_suffix(".new"), mode=DEFAULT_MODE)
+            write_durably(file, encode_checked(values, {}), temporary=file.with_suffix(".new"), mode=DEFAULT_MODE)
         except OSError as error:
             raise DataError(f"cannot write the personal layers to {file}: {error}") from error
 

@@ -22,6 +22,7 @@ from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.federation.admission import hold
 from fedjob_operator._core.lifecycle.continuation import with_record
+from fedjob_operator._core.lifecycle.damage import damage_message
 from fedjob_operator._core.lifecycle.edits import has_correction
 from fedjob_operator._core.lifecycle.images import images_of
 from fedjob_operator._core.lifecycle.preparation import prepare_code
@@ -311,6 +312,9 @@ def contradiction(context: Context, state: AggregatorState) -> tuple[Reason, str
     if state.job_uid not in (None, uid):
         message = f"the aggregator's folder belongs to job {state.job_uid}, not to {uid}; use an empty folder"
         return Reason.FOREIGN_VOLUME, message
+    if state.damage:
+        is_on_cluster = context.platform.looks_after_finished
+        return Reason.CHECKPOINT_LOST, damage_message(context.job, state.damage, is_on_cluster=is_on_cluster)
     status_round = status.rounds.committed
     current = status.current_round
     folder_round, digest = context.committed()

@@ -18,6 +18,7 @@ from fedjob_operator._api.status_pods import AggregatorStatus
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import GROUP, FederatedJob
 from fedjob_operator._core.federation.announcements import hub_needs_aggregator, is_publishing
+from fedjob_operator._core.lifecycle.damage import INTACT
 from fedjob_operator._core.scheduling.pods import release_pods, serve_model
 from fedjob_operator._core.state.actions import Action, DeleteJob, Dismiss, ServeModel
 from fedjob_operator._core.state.clients import pod_index
@@ -128,6 +129,7 @@ def _served_until(context: Context) -> datetime:
     if hub_needs_aggregator(context) or has_model_servers:
         return END_OF_TIME
     is_due = job.spec.suspend or seen.others_lack_room or _was_released(job)
+    is_due |= _has_damage(job.status)  # only a new start notices a restored file
     kept_until = now if is_due else after(_finished_at(context), context.platform.jobs.release_after_seconds)
     if not (job.spec.suspend or job.status.federation) and notify_members(context):
         kept_until = max(kept_until, _final_deadline(context))
@@ -163,7 +165,13 @@ def _has_results(status: FederatedJobStatus) -> bool:
     """Return whether the aggregator has models or a log of failures."""
     failure = status.condition(ConditionType.FAILED)
     is_lost = failure is not None and status.holds(ConditionType.FAILED) and failure.reason in NO_MODEL
-    return status.start_time is not None and not is_lost
+    return (status.start_time is not None and not is_lost) or _has_damage(status)
+
+
+def _has_damage(status: FederatedJobStatus) -> bool:
+    """Return whether a job has failed for its newest checkpoint, and has named an intact one."""
+    failure = status.condition(ConditionType.FAILED)
+    return failure is not None and status.holds(ConditionType.FAILED) and INTACT in failure.message
 
 
 def _with_live_fields(context: Context, leader: SlotState, *, is_served: bool) -> FederatedJobStatus:
