@@ -9,6 +9,7 @@ import hashlib
 import logging
 import re
 import threading
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache, partial
@@ -92,8 +93,10 @@ def local_table(location: str, query: str | None) -> str:
         raise DataError(f"{location}: the result cannot be stored: {error.strerror or error}; {remedy}") from None
 
 
-def local_copy(location: str) -> str:
+def local_copy(location: str, check_size: Callable[[int], None] | None = None) -> str:
     """Return a path as it is; for a URL, the path of a current copy of its object or folder.
+
+    ``check_size`` gets the bytes in the store before any is copied.
 
     Raises:
         StoreUnreachableError: Another attempt may succeed.
@@ -103,7 +106,7 @@ def local_copy(location: str) -> str:
         return location
     try:
         with _lock:
-            copy = _mirror(Remote(location))
+            copy = _mirror(Remote(location), check_size)
             _mirror_companion(location)
             return str(copy)
     except ObjectError as error:
@@ -156,12 +159,14 @@ def _mirror_companion(location: str) -> None:
             return
 
 
-def _mirror(remote: Remote) -> Path:
+def _mirror(remote: Remote, check_size: Callable[[int], None] | None = None) -> Path:
     """Make the local copy equal to the store's objects, and return its path.
 
     It downloads only what has changed, since one process may load the same data for many clients or jobs.
     """
     listed = remote.files()
+    if check_size is not None:
+        check_size(sum(item["size"] for item in listed))
     bucket = _scratch().path / remote.scheme / remote.bucket
     DOWNLOAD_ORIGINS[str(bucket)] = f"{remote.scheme}://{remote.bucket}"
     root = bucket / remote.key

@@ -364,7 +364,10 @@ def job_digest(config: ClientConfig) -> str:
 
 
 def _model_of(config: ClientConfig) -> LoadedModel | None:
-    return None if config.model_file is None else read_model_file(config.model_file, config.model_digest)
+    if config.model_file is None:
+        return None
+    max_bytes = None if config.role is Role.SERVER else config.max_model_bytes  # it may serve personal layers too
+    return read_model_file(config.model_file, config.model_digest, max_bytes)
 
 
 def _data_of(config: ClientConfig, *, is_member: bool) -> DataConfig:

@@ -12,12 +12,21 @@ from pathlib import Path
 from fedjob_client._datasets.downloads import local_copy
 from fedjob_client._remote.pieces import fetched_blocks, joined_on_disk
 from fedjob_client._training.saved_models import decode_saved
-from fedjob_client.errors import DataError
+from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.trainer import Params
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._numerics.halves import Halves
 from fedjob_protocol._numerics.packed_arrays import decode_packed
-from fedjob_protocol._numerics.tensors import BLOCK_BYTES, Block, Digest, DType, TensorSchema, TensorSpec, half_type
+from fedjob_protocol._numerics.tensors import (
+    BLOCK_BYTES,
+    MAX_HEADER_BYTES,
+    Block,
+    Digest,
+    DType,
+    TensorSchema,
+    TensorSpec,
+    half_type,
+)
 from fedjob_protocol._tables.preparation import PREPARATION_KEY, Preparation, preparation_of
 from fedjob_protocol.aggregator_api import ROUND_KEY
 
@@ -53,18 +62,28 @@ def checkpoint_schema(model: LoadedModel) -> TensorSchema:
     return TensorSchema.of(TensorSpec(name=name, dtype=types[name], shape=model.params[name].shape) for name in types)
 
 
-def read_model_file(path: str, digest: str | None) -> LoadedModel:
+def read_model_file(path: str, digest: str | None, max_bytes: int | None = None) -> LoadedModel:
     """Read a checkpoint.
 
     Args:
         path: The file, or the URL of an object.
         digest: Its SHA-256, if known.
+        max_bytes: The job's ``model.maxBytes``, if it starts from this file.
 
     Raises:
         DataError: It cannot be read, is not a model or has another digest.
+        SettingsError: It is too large.
     """
+
+    def check_size(size: int) -> None:
+        if max_bytes is not None and size > max_bytes + MAX_HEADER_BYTES:  # a checkpoint adds metadata to a model
+            raise SettingsError(
+                f"modelFile {path} has {size} bytes, the limit is {max_bytes}; raise spec.model.maxBytes"
+            )
+
     try:
-        file = Path(local_copy(path))
+        file = Path(local_copy(path, check_size))
+        check_size(file.stat().st_size)
         with file.open("rb") as stream:
             blocks = iter(partial(stream.read, BLOCK_BYTES), b"")
             data = joined_on_disk(blocks, file.stat().st_size) or stream.read()
