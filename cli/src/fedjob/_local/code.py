@@ -34,6 +34,16 @@ class Code:
     owner: object = field(default=None, compare=False)
     """An object with which a temporary `folder` ends."""
 
+    def read(self, name: str) -> bytes | None:
+        """Return the content of a module or of a file below the folder; ``None`` if there is none."""
+        if name in self.modules:
+            return self.modules[name].encode()
+        path = self.folder / name
+        # Where letter case does not count, `from net import Layer` must not find net/layer.py.
+        with file_errors(path):
+            is_file = os.path.isfile(path) and path.name in os.listdir(path.parent)  # noqa: PTH113, PTH208
+            return path.read_bytes() if is_file else None
+
     def write(self, folder: Path) -> str:
         """Write the modules to a folder, and return the import path of all the code."""
         with file_errors(folder):

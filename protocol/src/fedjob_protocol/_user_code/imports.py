@@ -1,19 +1,23 @@
-"""Follow the imports of a job's code without running it, to find the libraries that it needs.
+"""Follow the imports of a job's code without running it, to find the files and the libraries that it needs.
 
-A site shows them to the person who approves the code. They never decide which files are sent.
+Only these files are sent with a job. A site shows the libraries to the person who approves the code.
 """
 
 import ast
 import posixpath
 import warnings
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
+from pathlib import PurePosixPath
 from typing import Final
 
 from typing_extensions import override
 
 _IS_MAIN: Final = "__name__ == '__main__'"
+_IMPORTERS: Final = ("import_module", "importlib.import_module", "__import__")
+_Folders = tuple[str, ...]
+"""Those in which an import searches, in order."""
 
 
 class ImportCertainty(IntEnum):
@@ -32,50 +36,69 @@ class Imported:
 
     sources: dict[str, bytes] = field(default_factory=dict)
     """The files of the code that they reach, and their own."""
+    certain: set[str] = field(default_factory=set)
+    """Those of the `sources` without which they cannot start."""
     libraries: dict[str, ImportCertainty] = field(default_factory=dict)
     """The absolute names for which the code has no file. The last part of one may be an attribute."""
     errors: dict[str, str] = field(default_factory=dict)
     """The reason for each of the `sources` that this Python cannot parse."""
 
 
-def follow_imports(read: Callable[[str], bytes | None], modules: Iterable[str], scripts: Iterable[str]) -> Imported:
+def follow_imports(
+    read: Callable[[str], bytes | None],
+    modules: Iterable[str],
+    scripts: Iterable[str],
+    *,
+    roots: Sequence[str] = (),
+    further: Iterable[str] = (),
+) -> Imported:
     """Walk the imports from some modules and scripts. A chain of imports is as certain as its least certain link.
 
-    ``read`` returns the content of a relative path, or ``None`` if the code has no such file.
+    Args:
+        read: Returns the content of a relative path, or ``None`` if the code has no such file.
+        modules: Their names.
+        scripts: Their paths.
+        roots: Further folders from which modules are imported.
+        further: The paths of Python files that may be imported or run.
     """
     found = Imported()
-    visited: dict[tuple[str, str], ImportCertainty] = {}
-    # Python imports from a script's folder first, so each name goes with that folder.
-    pending = [(module, "", ImportCertainty.CERTAIN) for module in modules]
+    visited: dict[tuple[str, _Folders], ImportCertainty] = {}
+    pending = [(module, ("", *roots), ImportCertainty.CERTAIN) for module in modules]
 
-    def visit(path: str, source: bytes, beside: str, certainty: ImportCertainty, *, is_main: bool = False) -> None:
-        if visited.get((path, beside), 0) < certainty:
-            visited[path, beside] = certainty
+    def visit(path: str, folders: _Folders, certainty: ImportCertainty, *, is_main: bool = False) -> None:
+        if visited.get((path, folders), 0) < certainty and (source := read(path)) is not None:
+            visited[path, folders] = certainty
             imports = _parse(path, source, found, is_main=is_main)
-            pending.extend((name, beside, min(certainty, link)) for name, link in imports)
+            pending.extend((name, folders, min(certainty, link)) for name, link in imports)
+            if certainty is ImportCertainty.CERTAIN:
+                found.certain.add(path)
 
     for script in scripts:
-        if (source := read(script)) is not None:
-            visit(script, source, posixpath.dirname(script), ImportCertainty.CERTAIN, is_main=True)
+        visit(script, (posixpath.dirname(script), "", *roots), ImportCertainty.CERTAIN, is_main=True)
+    for path in further:
+        folders = ("", *roots, posixpath.dirname(path))
+        visit(path, folders, ImportCertainty.OPTIONAL, is_main=True)
+        for package in PurePosixPath(path).parents[:-1]:
+            visit(f"{package}/__init__.py", folders, ImportCertainty.OPTIONAL)
     while pending:
-        name, beside, certainty = pending.pop()
-        files = _module_files(read, name, beside) or _module_files(read, name, "")
-        for path, source in files.items():
-            visit(path, source, beside, certainty)
+        name, folders, certainty = pending.pop()
+        files = next(filter(None, (_module_files(read, name, folder) for folder in folders)), [])
+        for path in files:
+            visit(path, folders, certainty)
         if not files:
             found.libraries[name] = max(certainty, found.libraries.get(name, certainty))
     return found
 
 
-def _module_files(read: Callable[[str], bytes | None], name: str, place: str) -> dict[str, bytes]:
+def _module_files(read: Callable[[str], bytes | None], name: str, place: str) -> list[str]:
     """Return the files below a folder that importing a name runs. A package wins over a module, as on import."""
-    files = {}
+    files = []
     for part in name.split("."):
         place = posixpath.join(place, part)
-        if (source := read(f"{place}/__init__.py")) is not None:
-            files[f"{place}/__init__.py"] = source
-        elif (source := read(f"{place}.py")) is not None:
-            return files | {f"{place}.py": source}
+        if read(f"{place}/__init__.py") is not None:
+            files.append(f"{place}/__init__.py")
+        elif read(f"{place}.py") is not None:
+            return [*files, f"{place}.py"]
     return files
 
 
@@ -106,6 +129,7 @@ def _imports(node: ast.AST, package: list[str], certainty: ImportCertainty) -> I
     children = list(ast.iter_child_nodes(node))
     match node:
         case ast.expr():  # contains no statement
+            yield from ((name, ImportCertainty.OPTIONAL) for name in _named_modules(node))
             return
         case ast.Import():
             yield from ((alias.name, certainty) for alias in node.names)
@@ -124,3 +148,14 @@ def _imports(node: ast.AST, package: list[str], certainty: ImportCertainty) -> I
             pass
     for child in children:
         yield from _imports(child, package, certainty)
+
+
+def _named_modules(expression: ast.expr) -> Iterator[str]:
+    """Yield the modules that calls such as ``import_module("nets.wide")`` name in full."""
+    for node in ast.walk(expression):
+        match node:
+            case ast.Call(function, [ast.Constant(str(name))]) if ast.unparse(function) in _IMPORTERS:
+                if all(map(str.isidentifier, name.split("."))):
+                    yield name
+            case _:
+                pass

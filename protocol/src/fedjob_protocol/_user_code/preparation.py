@@ -37,7 +37,7 @@ class Receipt(Answer):
 
 
 class SiteFiles(Answer):
-    """What decides on the files of a commit that sites get."""
+    """What decides on the files that a bundle gets from a folder, or that sites get from a commit."""
 
     include: tuple[str, ...] = ()
     scripts: tuple[str, ...] = ()

@@ -1,24 +1,26 @@
-"""Choose the files of a folder or a commit that may go into a bundle for others to read.
+"""Choose the files of a folder or a commit that go into a bundle for others to read.
 
-Only Python files go unasked, since any other may hold data. A pattern *includes* further files, but no secret and no
-notebook; for those, the pattern has to be the file's exact path. A *marker* is a hidden file without content, such as
-``.project-root``, by which a program finds its folder.
+These are the trainers' files, the modules that they import, and what a pattern *includes*. Any other file may hold data
+or a password, whatever its kind. A pattern includes no secret and no notebook, unless it is the file's exact path.
 """
 
+import posixpath
 import re
-import sysconfig
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from fnmatch import fnmatchcase
-from importlib.machinery import PathFinder
 from pathlib import PurePosixPath
 from typing import Final
 
-MAX_MARKER_BYTES: Final = 1024
-_MARKER_NAME: Final = re.compile(r"\.(?!git)[\w-]+")
-_NOT_PORTABLE: Final = re.compile(r"[\\:]|[. ]/")
-"""A site refuses a bundle with such a path."""
+from fedjob_protocol._user_code.imports import follow_imports
+from fedjob_protocol._user_code.preparation import SiteFiles
+
+_SETTINGS: Final = (".yaml", ".yml", ".json", ".toml", ".cfg")
+_NAMED_CODE: Final = re.compile(r"""\b(?:_target_|class_path|attr)["']?\s*[:=]\s*["']?(\w+(?:\.\w+)*)""")
+"""The keys by which the settings of Hydra, Lightning and setuptools import a module."""
+_VERSION_FILE: Final = re.compile(r"""(?m)^path\s*=\s*["'](\w[\w/]*\.py)["']""")
+"""The key by which a ``pyproject.toml`` lets a build read its version from a module."""
 _SECRET_NAME: Final = re.compile(
     r"\.env(\..*|rc)?|\.(netrc|pypirc|npmrc|pgpass|ssh|aws|azure|kube|docker|gnupg)|id_(rsa|dsa|ecdsa|ed25519)"
     r"|.*\.(env|pem|key|p12|pfx|jks|keytab)|(secrets?|credentials?)\.py"
@@ -49,9 +51,7 @@ class Why(StrEnum):
     IGNORED = "ignored by Git"
     NOTEBOOK = "notebook"
     NOT_PYTHON = "not Python"
-    FOREIGN = "hidden, or not part of the project"
-    NOT_PORTABLE = "a name that not every system can store"
-    HIDES = "would hide a library at the sites"
+    NOT_IMPORTED = "not imported"
 
 
 NAMED_ONLY: Final = frozenset({Why.FEDERATION, Why.SECRET, Why.LINK, Why.ENVIRONMENT, Why.NOTEBOOK})
@@ -64,49 +64,69 @@ class Selection:
 
     files: Mapping[str, bytes]
     left_out: Mapping[str, Why]
+    lacking: Sequence[str] = ()
+    """Those of the others without which the job cannot start."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RequirementFiles:
+    """The files that a job's requirements name."""
+
+    needed: Sequence[str] = ()
+    """Those that list requirements, or are among them."""
+    for_builds: Sequence[str] = ()
+    """Those beside its modules that the build of a project reads."""
+    projects: Sequence[str] = ()
+    """The folders that are installed as packages."""
 
 
 def selected(
-    names: Iterable[str],
-    read: Callable[[str], bytes],
-    *,
-    include: Sequence[str],
-    needed: Collection[str] = (),
-    for_sites: bool = True,
+    read: Callable[[str], bytes | None],
+    job: SiteFiles,
+    included: Collection[str],
+    requirements: RequirementFiles,
+    place_reason: Callable[[str], Why | None] = lambda _: None,
 ) -> Selection:
-    """Return the files that may go.
+    """Return the files that go, and those that are wanted but must not go.
 
     Args:
-        names: The candidates.
-        read: Returns the content of one.
-        include: Glob patterns of further files, or of folders.
-        needed: The scripts, the modules of the trainers, and the file of requirements. They count as included.
-        for_sites: Also leave out the modules that nothing imports, and for which a site would refuse the job.
+        read: Returns the content of a file, or ``None`` if there is none.
+        job: Its trainers, arguments and patterns.
+        included: The files that these patterns match.
+        requirements: The files of its requirements.
+        place_reason: Returns what speaks against a file because of its place on the user's machine.
     """
-    exact = {PurePosixPath(pattern).as_posix() for pattern in include}
-    asked = {name: name in needed or is_included(name, include) for name in names}
+    exact = {PurePosixPath(pattern).as_posix() for pattern in job.include}
     files: dict[str, bytes] = {}
     left_out: dict[str, Why] = {}
-    taken: set[str] = set()
-    for name in sorted(asked, key=lambda name: (not asked[name], name)):
-        why = name_reason(name)
-        is_overridden = why is not None and overrides(why, is_included=asked[name], is_exact=name in exact)
-        if not asked[name] and (name.casefold() in taken or _NOT_PORTABLE.search(name) or not name.isprintable()):
-            left_out[name] = Why.NOT_PORTABLE
-        elif why is None or is_overridden:
-            content = read(name)
-            if why := _content_reason(name, content, is_exact=name in exact):
-                left_out[name] = why
+
+    def take(name: str) -> bytes | None:
+        """Return a file's content; for one that stays behind, none that could lead to further files."""
+        if name not in files and name not in left_out:
+            if (content := read(name)) is None:
+                return None
+            reasons = filter(None, [place_reason(name), name_reason(name), _content_reason(name, content)])
+            standing = [
+                why for why in reasons if not overrides(why, is_included=name in included, is_exact=name in exact)
+            ]
+            if standing:
+                left_out[name] = standing[0]
             else:
                 files[name] = content
-                taken.add(name.casefold())
-        elif may_be_marker(name) and _is_marker(read(name)):
-            files[name] = b""  # only its presence counts, so its comments stay behind
-        else:
-            left_out[name] = why
-    hiding = _hiding_libraries(files, needed, kept={name for name in asked if asked[name]}) if for_sites else set()
-    files = {name: content for name, content in files.items() if name not in hiding}
-    return Selection(files, left_out | dict.fromkeys(hiding, Why.HIDES))
+        return files.get(name, b"")
+
+    for name in (*included, *requirements.needed, *requirements.for_builds):
+        take(name)
+    settings = {name: text.decode(errors="replace") for name, text in files.items() if name.endswith(_SETTINGS)}
+    further = [name for name in files if name.endswith(".py")]
+    for name in filter(lambda name: posixpath.basename(name) == "pyproject.toml", settings):
+        further += [posixpath.join(posixpath.dirname(name), path) for path in _VERSION_FILE.findall(settings[name])]
+    roots = [*map(posixpath.dirname, job.scripts)]
+    roots += [posixpath.join(project, folder) for project in requirements.projects for folder in ("", "src")]
+    named = [module for text in (*settings.values(), *job.args) for module in _NAMED_CODE.findall(text)]
+    imported = follow_imports(take, job.modules, job.scripts, roots=roots, further=further)
+    follow_imports(take, named, (), roots=roots)
+    return Selection(files, left_out, sorted(left_out.keys() & {*imported.certain, *requirements.needed}))
 
 
 def is_included(name: str, include: Iterable[str]) -> bool:
@@ -136,11 +156,12 @@ def name_reason(name: str) -> Why | None:
         return Why.FEDERATION
     if has_secret_name(path):
         return Why.SECRET
-    if path.suffix == ".ipynb":  # its outputs may show rows
-        return Why.NOTEBOOK
-    if path.suffix != ".py":
-        return Why.NOT_PYTHON
-    return Why.FOREIGN if _is_hidden(path) else None
+    return Why.NOTEBOOK if path.suffix == ".ipynb" else None  # its outputs may show rows
+
+
+def unchosen_reason(name: str) -> Why:
+    """Return the reason to show for a file that nothing has asked for."""
+    return name_reason(name) or (Why.NOT_IMPORTED if name.endswith(".py") else Why.NOT_PYTHON)
 
 
 def has_secret_name(path: PurePosixPath) -> bool:
@@ -156,49 +177,15 @@ def secret_line(name: str, content: bytes) -> int | None:
     return content.count(b"\n", 0, match.start()) + 1 if match else None
 
 
-def may_be_marker(name: str) -> bool:
-    """Return whether a file has the name of a marker."""
-    path = PurePosixPath(name)
-    return bool(_MARKER_NAME.fullmatch(path.name)) and not _is_hidden(path.parent) and not has_secret_name(path)
-
-
 def names_module(sources: Iterable[bytes], module: str) -> bool:
     """Return whether a line of some source files imports a module. ``module`` is a regular expression."""
     line = re.compile(rf"(?m)(^|[;:])[ \t]*(from[ \t]+|import[ \t]+([^\n#]*,[ \t]*)?)({module})\b".encode())
     return any(map(line.search, sources))
 
 
-def _content_reason(name: str, content: bytes, *, is_exact: bool) -> Why | None:
+def _content_reason(name: str, content: bytes) -> Why | None:
     # The secret of an invitation lets anyone join a federation as a site.
     has_invitation_fields = all(b'"%s"' % key in content for key in (b"hub", b"site", b"secret", b"expiresAt"))
     if has_invitation_fields and not name.endswith(".py"):
         return Why.FEDERATION
-    return Why.SECRET if not is_exact and secret_line(name, content) else None
-
-
-def _is_hidden(path: PurePosixPath) -> bool:
-    return any(part.startswith(".") for part in path.parts)
-
-
-def _is_marker(content: bytes) -> bool:
-    is_blank = all(line.startswith(b"#") for line in content.splitlines() if line.strip())
-    return is_blank and len(content) <= MAX_MARKER_BYTES
-
-
-def _hiding_libraries(files: Mapping[str, bytes], needed: Iterable[str], kept: Collection[str]) -> set[str]:
-    """Return the files of the modules that no file imports, and that have the name of a library, such as ``test``."""
-    libraries = [sysconfig.get_path("stdlib"), sysconfig.get_path("purelib")]
-    homes = {PurePosixPath(), *(PurePosixPath(name).parent for name in needed if name.endswith(".py"))}
-    modules: dict[PurePosixPath, list[str]] = {}
-    for path in map(PurePosixPath, files):
-        for home in homes.intersection(path.parents):
-            modules.setdefault(home / path.relative_to(home).parts[0], []).append(str(path))
-    hiding = set()
-    for top, names in modules.items():
-        is_in_package = str(top.with_name("__init__.py")) in files and len(top.parts) > 1
-        if is_in_package or not top.stem.isidentifier() or any(name in kept for name in names):
-            continue
-        installed = PathFinder.find_spec(top.stem, libraries)
-        if installed and installed.origin and not names_module(files.values(), top.stem):
-            hiding.update(names)
-    return hiding
+    return Why.SECRET if secret_line(name, content) else None

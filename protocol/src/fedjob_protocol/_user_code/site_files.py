@@ -11,13 +11,19 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._user_code.bundle import MAX_SITE_CODE_BYTES
 from fedjob_protocol._user_code.errors import CodeError, quoted
-from fedjob_protocol._user_code.imports import follow_imports
 from fedjob_protocol._user_code.preparation import SiteFiles
 from fedjob_protocol._user_code.requirements import read_listed
-from fedjob_protocol._user_code.selection import NAMED_ONLY, Why, selected
+from fedjob_protocol._user_code.selection import (
+    NAMED_ONLY,
+    RequirementFiles,
+    Why,
+    is_included,
+    selected,
+    unchosen_reason,
+)
 
 _PROJECT_FILE: Final = re.compile(
-    r"pyproject\.toml|setup\.cfg|MANIFEST\.in|(README|LICEN[CS]E|VERSION)(\.\w+)?|requirements.*\.txt"
+    r"pyproject\.toml|setup\.(cfg|py)|MANIFEST\.in|(README|LICEN[CS]E|VERSION)(\.\w+)?|requirements.*\.txt"
 )
 """The files beside its sources that the build of a project reads."""
 _FOR_PEOPLE: Final = re.compile(
@@ -43,39 +49,35 @@ def keep_site_files(folder: Path, job: SiteFiles, requirements: str | None) -> l
     def read(name: str) -> bytes | None:
         return paths[name].read_bytes() if name in paths else None
 
-    listing, for_builds = requirement_files(folder, requirements)
-    needed = [*follow_imports(read, job.modules, job.scripts).sources, *listing]
-    selection = selected(
-        paths, lambda name: paths[name].read_bytes(), include=job.include, needed={*needed, *for_builds}
-    )
-    _refuse_lack("the job needs", needed, selection.left_out)
-    _refuse_lack("args name", _named_paths(job.args), selection.left_out)
+    included = {name for name in paths if is_included(name, job.include)}
+    selection = selected(read, job, included, requirement_files(folder, requirements))
+    left_out = {name: unchosen_reason(name) for name in paths if name not in selection.files} | {**selection.left_out}
+    _refuse_lack("the job needs", selection.lacking, left_out)
+    _refuse_lack("args name", _named_paths(job.args), left_out)
     _check_size(selection.files)
-    for name, path in paths.items():
-        if name in selection.files:
-            path.write_bytes(selection.files[name])  # a marker loses its comments
-        else:
-            path.unlink()
-    for name, why in selection.left_out.items():
+    for name, why in left_out.items():
+        paths[name].unlink()
         _log.info("not sent to the sites: %s (%s)", quoted(name), why)
-    readable = {name: why for name, why in selection.left_out.items() if not _FOR_PEOPLE.fullmatch(name)}
+    readable = {name: why for name, why in left_out.items() if not _FOR_PEOPLE.fullmatch(name)}
     return [_note(readable)] if readable else []
 
 
-def requirement_files(folder: Path, requirements: str | None) -> tuple[list[str], list[str]]:
-    """Return the files that list a job's requirements or are among them, and those that their builds may read."""
+def requirement_files(folder: Path, requirements: str | None) -> RequirementFiles:
+    """Return the files that a job's requirements name; raise `CodeError` if these are invalid."""
     if requirements is None:
-        return [], []
+        return RequirementFiles()
     listed = read_listed(folder, requirements, ignores_markers=True)
     places = sorted({folder / direct.location for direct in listed.direct if direct.is_path})
     archives = [place for place in places if place.is_file()]
-    beside = [path for place in places if place.is_dir() for path in sorted(place.iterdir())]
+    projects = [place for place in places if place.is_dir()]
+    beside = [path for place in projects for path in sorted(place.iterdir())]
     for_builds = [path for path in beside if path.is_file() and _PROJECT_FILE.fullmatch(path.name)]
 
     def names(paths: Iterable[Path]) -> list[str]:
         return [posixpath.normpath(path.relative_to(folder).as_posix()) for path in paths]
 
-    return [*listed.files, *names(archives)], names(for_builds)
+    folders = [name if name != posixpath.curdir else "" for name in names(projects)]
+    return RequirementFiles(needed=[*listed.files, *names(archives)], for_builds=names(for_builds), projects=folders)
 
 
 def _named_paths(args: Iterable[str]) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""The files that go with a job because they are in its folder."""
+"""The files that go with a job from its folder."""
 
 import random
 import shutil
@@ -6,20 +6,19 @@ import shutil
 import pytest
 
 from fedjob import FedjobWarning, UsageError
-from fedjob._cluster.code import selection
 from fedjob._cluster.code.packing import MAX_FILES, archive_for, archive_for_sites
 from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document
 from fedjob_operator._api.types import dump
 from fedjob_protocol._user_code.bundle import digest_of, packed, unpacked
-from fedjob_protocol._user_code.selection import selected
+from fedjob_protocol._user_code.preparation import SiteFiles
+from fedjob_protocol._user_code.site_files import keep_site_files
 from tests.support.own_code import commit_files, git, write_files
 from tests.support.runs import manifest
 
 pytestmark = pytest.mark.skipif(shutil.which("git") is None, reason="needs git")
 PROJECT = {
-    ".project-root": "# marks the root\n",
-    "src/train.py": "ROOT = '.project-root'",
+    "src/train.py": "import src.data.rows",
     "src/data/rows.py": "from src.layers import wide",
     "src/layers/wide.py": "",
     "configs/train.yaml": "defaults: [{data: rows}]",
@@ -40,21 +39,22 @@ def archive(folder, include=(), **spec):
     return archive_for(None, a_job(**spec), Code(folder), is_wanted=True, include=include)
 
 
-def test_tracked_and_new_source_is_sent_as_it_is_on_disk_and_a_marker_without_its_comments(tmp_path):
+def test_tracked_and_new_source_is_sent_as_it_is_on_disk(tmp_path):
     commit_files(tmp_path, {f"job/{name}": text for name, text in PROJECT.items()} | {"job/gone.py": "", "up.py": ""})
-    write_files(tmp_path / "job", {"src/layers/wide.py": "EDITED = 1", "src/new.py": ""})
+    write_files(tmp_path / "job", {"src/layers/wide.py": "import new, gone, up", "src/new.py": ""})
     (tmp_path / "job/gone.py").unlink()
     content = archive(tmp_path / "job").content
     files = unpacked(content, digest_of(content))
     assert files.keys() == {*SOURCE, "src/new.py"}
-    assert (files["src/layers/wide.py"], files[".project-root"]) == (b"EDITED = 1", b"")
+    assert files["src/layers/wide.py"] == b"import new, gone, up"
 
 
-def test_a_hydra_project_is_told_to_include_its_settings(tmp_path):
-    commit_files(tmp_path, PROJECT | {"src/train.py": "main(config_path='../configs', config_name='train')"})
-    with pytest.warns(FedjobWarning, match=r"name configs/, which is not sent.*add include=\['configs'\]"):
-        assert archive(tmp_path).files == SOURCE
-    assert archive(tmp_path, include=("configs",)).files == sorted(PROJECT)
+def test_a_hydra_project_is_told_to_include_its_settings_and_its_marker(tmp_path):
+    script = "root('.project-root'), main(config_path='../configs', config_name='train')"
+    commit_files(tmp_path, PROJECT | {"src/train.py": script, ".project-root": ""})
+    with pytest.warns(FedjobWarning, match=r"which is not sent.*add include=\['.project-root', 'configs'\]"):
+        assert archive(tmp_path).files == ["src/train.py"]
+    assert archive(tmp_path, include=("configs", ".project-root")).files == sorted([*PROJECT, ".project-root"])
 
 
 def test_no_secret_no_data_and_no_foreign_source_is_sent(tmp_path):
@@ -91,9 +91,7 @@ def test_no_secret_no_data_and_no_foreign_source_is_sent(tmp_path):
         "site/own.py": "",
     }
     folder = tmp_path / "job"
-    write_files(
-        folder, PROJECT | unsent | {"src/train.py": "", "../outside/a.py": "", "clone/.git": "", "clone/a.py": ""}
-    )
+    write_files(folder, PROJECT | unsent | {"../outside/a.py": "", "clone/.git": "", "clone/a.py": ""})
     targets = ["patients.json", "local.py", ".hidden.py", ".config/tool/settings.py", "any/lib/a.py", "../outside/a.py"]
     for index, target in enumerate([*targets, "absent.py"]):
         (folder / f"link{index}.py").symlink_to(target)
@@ -107,17 +105,17 @@ def test_the_patterns_outside_the_project_apply(tmp_path, monkeypatch, file):
     write_files(tmp_path, {file: "my_*", "gitconfig": settings})
     monkeypatch.setenv("GIT_CONFIG_GLOBAL", str(tmp_path / "gitconfig"))
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+    script = "def later():\n    import my_notes, my_net"
     write_files(
-        tmp_path / "job", {"src/train.py": "", "src/my_notes.py": "", "my_net.py": "", ".gitignore": "!my_net.py"}
+        tmp_path / "job", {"src/train.py": script, "src/my_notes.py": "", "my_net.py": "", ".gitignore": "!my_net.py"}
     )
     assert archive(tmp_path / "job").files == ["my_net.py", "src/train.py"]
 
 
-def test_a_package_goes_whatever_it_is_called_but_another_repository_only_if_included(tmp_path):
-    own = ["runs/__init__.py", "runs/a.py", "src/train.py"]
-    write_files(tmp_path, dict.fromkeys([*own, "clone/a.py", "clone/.git"], ""))
+def test_an_imported_package_goes_whatever_it_is_called_and_also_from_another_repository(tmp_path):
+    own = ["clone/a.py", "runs/__init__.py", "runs/a.py", "src/train.py"]
+    write_files(tmp_path, dict.fromkeys([*own, "clone/.git"], "import runs.a, clone.a"))
     assert archive(tmp_path).files == own
-    assert archive(tmp_path, include=("clone/**/*.py",)).files == ["clone/a.py", *own]
 
 
 def test_an_included_file_brings_no_neighbour_from_a_hidden_folder(tmp_path):
@@ -144,29 +142,11 @@ def test_no_program_of_the_repository_runs(tmp_path):
     [{"table.py": f"# {random.Random(0).randbytes(1 << 20).hex()}"}, {f"m/{n}.py": "" for n in range(MAX_FILES)}],
     ids=["bytes", "files"],
 )
-def test_a_project_that_does_not_fit_is_refused_until_the_rest_is_ignored(tmp_path, more):
+def test_included_files_that_do_not_fit_are_refused(tmp_path, more):
     write_files(tmp_path, PROJECT | more)
-    with pytest.raises(UsageError, match=r"(?s)limit.* (table.py|m) \(.*\.gitignore"):
-        archive(tmp_path)
-    write_files(tmp_path, {".gitignore": "table.py\nm"})
+    with pytest.raises(UsageError, match=r"(?s)limit.* (table.py|m) \(.*Include less"):
+        archive(tmp_path, include=("**/*.py",))
     assert archive(tmp_path).files == SOURCE
-
-
-def test_a_folder_with_too_many_others_is_refused(tmp_path, monkeypatch):
-    write_files(tmp_path, PROJECT)
-    monkeypatch.setattr(selection, "MAX_FOLDERS", 3)
-    with pytest.raises(UsageError, match="over 3 folders"):
-        archive(tmp_path)
-
-
-def test_of_a_home_directory_only_the_trainer_and_included_files_go(tmp_path, monkeypatch):
-    write_files(tmp_path, {"src/train.py": "import wide", "src/wide.py": "", "private.py": "", "other/project.py": ""})
-    in_project = archive(tmp_path).files
-    for variable in ("HOME", "USERPROFILE"):
-        monkeypatch.setenv(variable, str(tmp_path))
-    assert archive(tmp_path).files == ["src/train.py"]
-    assert archive(tmp_path, include=("src",)).files == ["src/train.py", "src/wide.py"]
-    assert {"private.py", "other/project.py"} <= set(in_project)
 
 
 def test_the_archive_is_the_same_without_a_repository_or_git(tmp_path, monkeypatch):
@@ -183,13 +163,13 @@ def test_a_new_file_leaves_the_code_of_an_earlier_job_unchanged_but_an_edit_does
     document = dump(a_job())
     archive(tmp_path).name_in(document)
     write_files(tmp_path, {"plot.py": ""})
-    assert archive(tmp_path).has_code_of(check_document(document))
+    assert archive(tmp_path, include=("plot.py",)).has_code_of(check_document(document))
     write_files(tmp_path, {"src/layers/wide.py": "EDITED = 1"})
     assert not archive(tmp_path).has_code_of(check_document(document))
 
 
-def test_sites_get_no_unused_module_for_which_they_would_refuse_the_job(tmp_path):
-    commit_files(tmp_path, PROJECT | {"profile.py": "", "src/test.py": "", "src/a:b.py": ""})
+def test_sites_get_no_module_that_the_job_does_not_import(tmp_path):
+    commit_files(tmp_path, PROJECT | {"export.py": "connect('UID=me;PWD=x')", "src/test.py": "", "src/a:b.py": ""})
     content = archive_for_sites(a_job({"external": {"federation": "f"}}), Code(tmp_path), include=("configs",))
     assert unpacked(content, digest_of(content)).keys() == PROJECT.keys()
 
@@ -198,11 +178,10 @@ def test_sites_get_the_same_bundle_from_a_folder_as_from_its_commit(tmp_path):
     files = PROJECT | {"rows.csv": "1", "keys.py": "API_KEY = 'abcdefghijk'", ".github/a.py": "", "test.py": ""}
     write_files(tmp_path, files)
     sent = archive_for_sites(a_job({"external": {"federation": "f"}}), Code(tmp_path), include=("configs/**/*.yaml",))
-    of_commit = selected(
-        files, lambda name: files[name].encode(), include=["configs/**/*.yaml"], needed=["src/train.py"]
-    )
-    assert sent == packed(of_commit.files)
-    assert of_commit.files.keys() == PROJECT.keys() - {"configs/zero.json"}
+    keep_site_files(tmp_path, SiteFiles(scripts=["src/train.py"], include=["configs/**/*.yaml"]), None)
+    of_commit = {name: (tmp_path / name).read_bytes() for name in files if (tmp_path / name).exists()}
+    assert sent == packed(of_commit)
+    assert of_commit.keys() == PROJECT.keys() - {"configs/zero.json"}
 
 
 def test_a_file_in_args_that_the_sites_would_lack_is_refused(tmp_path):

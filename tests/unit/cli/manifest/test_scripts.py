@@ -47,9 +47,9 @@ def test_a_draft_suits_a_laptop_and_a_cluster(tmp_path, archive):
     assert has_state_claims(job.spec, group)
     assert job.spec.privacy.secure_aggregation
     assert local_problems(job) == local_notes(job) == unsupported_on_cluster(job.spec) == []
-    assert archive(job, "settings").files == [*FILES, "src/unused.py"]
+    assert archive(job, "settings").files == [*FILES]
     with pytest.warns(fedjob.FedjobWarning, match=r"add include=\['settings/fast.toml'\]"):
-        assert archive(job).files == [*FILES, "src/unused.py"][1:]
+        assert archive(job).files == [*FILES][1:]
 
 
 @pytest.mark.parametrize(

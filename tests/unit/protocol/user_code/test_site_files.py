@@ -1,4 +1,4 @@
-"""Of a commit, sites get the source files, and others only by name."""
+"""Of a commit, sites get the trainer with its imports, and others only by name."""
 
 import pytest
 
@@ -17,9 +17,10 @@ COMMIT = {
     "README.md": "",
     "data/patients.csv": "",
     "upload.py": TOKEN,
+    "tools/export.py": "",
     ".env": "",
 }
-ALWAYS = {"train.py", "model.py", "config/small.py", "requirements.txt", "base.txt"}
+ALWAYS = {"train.py", "model.py", "requirements.txt", "base.txt"}
 
 
 @pytest.fixture
@@ -35,16 +36,17 @@ def keep(tmp_path):
 
 
 def test_data_and_secrets_stay_behind_and_are_named(keep):
-    files, (note,) = keep(args=["config/small.py", "--data", "/fedjob-data"])
+    files, (note,) = keep(args=["model.py", "--data", "/fedjob-data"])
     assert files == ALWAYS
-    assert ".env, upload.py (looks like a secret)" in note
+    assert ".env (looks like a secret)" in note
+    assert "tools/export.py, upload.py (not imported); name what they need in spec.code.include" in note
     assert "data/patients.csv (not Python)" in note
 
 
 def test_files_for_people_are_named_only_in_the_log(keep, caplog):
     usual = ["LICENSE", ".gitignore", ".github/ci.yaml", "assets/loss.png", "sizing.ipynb"]
     with caplog.at_level("INFO"):
-        files, notes = keep(dict.fromkeys(usual, "text"), include=["*/*.csv", "config", ".env", "upload.py"])
+        files, notes = keep(dict.fromkeys(usual, "text"), include=["*/*.csv", "config", ".env", "upload.py", "tools"])
     assert notes == []
     for name in [*usual, "README.md"]:
         assert name not in files
@@ -60,6 +62,7 @@ def test_a_pattern_includes_no_secret(keep):
     ("more", "args", "problem", "name"),
     [
         ({}, ["--config=./config/small.yaml"], "args name config/small.yaml, .* add it to", "config/small.yaml"),
+        ({}, ["config/small.py"], "args name config/small.py, .* add it to", "config/small.py"),
         ({"model.py": "import upload"}, [], r"needs upload.py, .*like a secret.* its exact path", "upload.py"),
         ({"base.txt": "-i https://me:hunter2@example.org\n"}, [], "base.txt", None),
     ],
@@ -75,6 +78,18 @@ def test_a_needed_file_that_is_left_out_is_refused_with_its_remedy(keep, more, a
 def test_a_project_that_is_built_keeps_its_description_but_not_its_data(keep):
     files, _ = keep({"base.txt": "-e .\n", "pyproject.toml": "[project]\nname = 'a'\nversion = '1'\n"})
     assert files == ALWAYS | {"pyproject.toml", "README.md"}
+
+
+def test_a_project_that_is_built_gets_the_modules_of_its_build_and_of_the_trainer(keep):
+    needed = {
+        "pyproject.toml": "[project]\nname = 'a'\n[tool.hatch.version]\npath = 'src/about.py'\n",
+        "setup.py": "import building",
+        "building.py": "",
+        "src/about.py": "",
+        "src/layers.py": "",
+    }
+    files, _ = keep({**needed, "base.txt": "-e .\n", "model.py": "import layers", "src/unused.py": ""})
+    assert files == ALWAYS | {*needed, "README.md"}
 
 
 def test_more_code_than_a_site_takes_is_refused(keep, monkeypatch):

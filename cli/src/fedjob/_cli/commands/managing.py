@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     "--include",
     metavar="GLOB",
     multiple=True,
-    help="Also send the matching files from the folder of FILE; otherwise only Python files are sent. Can be repeated.",
+    help="Also send the matching files from the folder of FILE; else only the trainer and its imports. Repeatable.",
 )
 @click.option(
     "--image",

@@ -14,7 +14,7 @@ from typing import Final
 from fedjob._cluster.client import Cluster
 from fedjob._cluster.code.config_map import MAX_ARCHIVE_BYTES, Archive
 from fedjob._cluster.code.images import Image, brings_code, default_image, stock_name
-from fedjob._cluster.code.selection import SMALLER_FOLDER, Folder
+from fedjob._cluster.code.selection import Folder
 from fedjob._cluster.code.unsent import SHOWN, names_in, names_in_source, report_unsent
 from fedjob._errors import FedjobError, UsageError, file_errors
 from fedjob._local.code import Code
@@ -31,6 +31,7 @@ from fedjob_protocol._policy.script_commands import ScriptCommand
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._user_code.bundle import packed
 from fedjob_protocol._user_code.errors import CodeError
+from fedjob_protocol._user_code.preparation import SiteFiles
 from fedjob_protocol._user_code.requirement_lines import split_extras
 from fedjob_protocol._user_code.requirements import Required
 from fedjob_protocol._user_code.selection import Selection, Why, names_module
@@ -310,22 +311,27 @@ def _packed(
     entries += [file for module in recipients.algorithm for file in _module_files(code, module)]
     stated = spec.code or CodeSpec()
     try:
-        listing, for_builds = requirement_files(code.folder, stated.requirements)
+        requirements = requirement_files(code.folder, stated.requirements)
     except CodeError as error:
         raise UsageError(f"spec.code.requirements: {error}") from None
-    include = (*include, *(stated.include or ()))
+    commands = [trainer.command for trainer in recipients.trainers if trainer.command]
+    wanted = SiteFiles(
+        include=(*include, *(stated.include or ())),
+        scripts=tuple(command.script for command in commands),
+        modules=(*(module for trainer in recipients.trainers for module in trainer.entries), *recipients.algorithm),
+        args=tuple(argument for command in commands for argument in command.args),
+    )
     names = names_in([dump(spec.model), dump(spec.training), dict(spec.strategy.parameters)])
     with file_errors(code.folder):
-        folder = Folder(code, [*entries, *listing, *for_builds], include)
-        _check_size(code, Counter(folder.sizes))
+        folder = Folder(code, wanted)
+        _check_size(code, Counter(folder.included))
+        selection = folder.selection(requirements)
         for name in entries:
-            source = code.modules[name].encode() if name in code.modules else (code.folder / name).read_bytes()
-            names |= names_in_source(code.folder / name, source)
-        selection = folder.selection(names, for_sites=recipients.has_sites)
+            names |= names_in_source(code.folder / name, selection.files[name])
+        selection = folder.with_rest(selection, names)
     content = packed(selection.files)
-    _check_size(code, Counter(folder.sizes), compressed=len(content))
+    _check_size(code, Counter({name: len(file) for name, file in selection.files.items()}), compressed=len(content))
     _describe(recipients, selection, code, len(content))
-    commands = [trainer.command for trainer in recipients.trainers if trainer.command]
     report_unsent(selection, names, commands, code.folder, for_sites=recipients.has_sites)
     return selection, content
 
@@ -343,8 +349,8 @@ def _check_size(code: Code, sizes: Counter[str], compressed: int = 0) -> None:
         excess = f"{compressed:,} bytes when compressed, but the limit is {MAX_ARCHIVE_BYTES:,}; {largest}"
     else:
         return
-    other = "Or push the code, and name its commit in spec.code.git, which takes more."
-    raise UsageError(f"the code in {code.folder} has {excess}", remedy=f"{SMALLER_FOLDER}\n{other}")
+    remedy = "Include less. Or push the code, and name its commit in spec.code.git, which takes more."
+    raise UsageError(f"the code in {code.folder} has {excess}", remedy=remedy)
 
 
 def _most(counts: Counter[str]) -> str:
@@ -358,7 +364,8 @@ def _describe(recipients: _Recipients, selection: Selection, code: Code, size: i
         inform("these files go to the sites, and run there once a person has approved them")
     for why in Why:
         if names := sorted(name for name, reason in selection.left_out.items() if reason is why):
-            inform(f"left out ({why}): {shortened(names, SHOWN, ', ')}")
+            remedy = f"; if the job needs any, use {option('--include')}" if why is Why.NOT_IMPORTED else ""
+            inform(f"left out ({why}): {shortened(names, SHOWN, ', ')}{remedy}")
     if recipients.is_fallback:
         whose = "group's" if any(trainer.stock_name for trainer in recipients.trainers) else "chart's"
         inform(f"a trainer of that name in the {whose} image would run instead; {option('--code', 'True')} prevents it")

@@ -16,7 +16,7 @@ from fedjob_protocol._user_code.selection import NAMED_ONLY, Selection, Why
 
 SHOWN: Final = 8
 """Files that are named for each reason to leave them out."""
-_WORTH_A_WARNING: Final = frozenset({Why.NOT_PYTHON, Why.IGNORED, Why.SECRET})
+_WORTH_A_WARNING: Final = frozenset({Why.NOT_PYTHON, Why.NOT_IMPORTED, Why.IGNORED, Why.SECRET})
 
 
 def names_in_source(path: Path, source: bytes) -> set[str]:

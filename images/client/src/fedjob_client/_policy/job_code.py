@@ -84,9 +84,8 @@ class CodeOutline:
         """Raise `RefusedError` if a library is missing."""
         if missing := self.missing(ImportCertainty.CERTAIN, packages):
             problem = f"it imports {shortened(missing, 10)}, which the site lacks"
-            raise RefusedError(
-                f"code: {problem}; ask the site to install that, or list it in code.requirements on a cluster"
-            )
+            remedy = "ask the site to install that, or list it in code.requirements on a cluster"
+            raise RefusedError(f"code: {problem}; {remedy}; send a module of your own with --include")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -38,6 +38,8 @@ class ImportFailedError(CodeError):
         """True if the library itself is missing, and not a part or a dependency of it."""
         self.output = output
         remedy = "correct code.requirements, or put an import that the program can do without into a `try`"
+        if self.lacks_library:
+            remedy += "; send a module of your own with --include, or code.include"
         super().__init__(Reason.INVALID_REQUIREMENTS, f"{self.problem}; {remedy}")
 
 
