@@ -208,7 +208,7 @@ def outcome(name: str, source: Path, work: Path) -> str:
     settings = {key: value for key, value in SETTINGS.items() if key in flat(app.get("config", {}))}
     options = [f"--run-config={key}={json.dumps(value)}" for key, value in settings.items()]
     options += [f"--set=spec.clientGroups[0].replicas={clients}"]
-    options += ["--set=spec.data.parameters.dataset-path=part-{partition-id}"]
+    options += ["--set=spec.data.parameters.dataset-path=part-{partition-id}", '--set=spec.inputs=["*"]']
     code, line = run(ours, "-m", "fedjob", "run", ".", "--dir=../run", *options)
     if code == REFUSED and not re.search(r"\w+Error|No module", line):
         return f"refused: {line}"

@@ -52,6 +52,7 @@ class Project:
             self.group["args"] = ARGUMENTS[name].split()
         if name == "trl":
             pytest.importorskip("tests.adapters.tiny_bases").write_base("llama", folder / "base")
+            self.manifest["spec"]["inputs"] = ["base"]
         self.manifest["spec"]["rounds"] = 3
         self.group["replicas"] = 2
         (folder / "train.py").write_text(code, encoding="utf-8")

@@ -22,7 +22,7 @@ GUIDE = ROOT / "docs/training/frameworks.md"
 SIZES = (24, 56)
 ROUNDS = 3
 SEED = 4
-SETTINGS = ("--set", f"spec.rounds={ROUNDS}", "--set", f"spec.seed={SEED}")
+SETTINGS = ("--set", f"spec.rounds={ROUNDS}", "--set", f"spec.seed={SEED}", "--set", "spec.inputs=[data]")
 
 pytestmark = pytest.mark.slow
 

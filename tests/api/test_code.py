@@ -47,7 +47,7 @@ def maps(cluster, home):
 
 
 def test_clients_evaluator_and_servers_run_the_code_as_a_local_run_does(cluster, home, call, folder, tmp_path):
-    file = a_project(folder, evaluation={"modes": ["Evaluator"]})
+    file = a_project(folder, evaluation={"modes": ["Evaluator"]}, inputs=["settings.json"])
     done = call("submit", file, "--include", "settings.json", "--watch", "--set", "spec.serve.replicas=1")
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.startswith("federatedjob.fedjob.dev/walk created\n")

@@ -31,7 +31,7 @@ FILES = {
 }
 ARGS = ["--config=settings/fast.toml", "--note", "$(HOME) $$"]
 COMMAND = "src/run-walk.py --config=settings/fast.toml --note '$(HOME) $$'"
-INIT = ("init", "--script", COMMAND, "--set", "spec.rounds=2")
+INIT = ("init", "--script", COMMAND, "--set", "spec.rounds=2", "--set", "spec.inputs=[settings]")
 POSITION = 12
 """Each weight after two rounds at three clients."""
 

@@ -209,7 +209,9 @@ class ClientConfig(Message):
     trainer_path: str | None = None
     """Folder to import `trainer` from."""
     inputs: tuple[str, ...] = Field(default=(), exclude_if=lambda paths: not paths)
-    """On the user's machine: ``spec.inputs``, which a copy of the job's folder gets as links."""
+    """On the user's machine: the files that a copy of the job's folder gets beside the code."""
+    has_whole_folder: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
+    """On the user's machine: the copy gets all files of that folder, as of a commit."""
     job_data: tuple[str, ...] = Field(default=(), exclude_if=lambda paths: not paths)
     """On the user's machine: the paths of all the job's data, of which such a copy gets only the client's own."""
     args: ScriptArguments = Field(default=(), exclude_if=lambda args: not args)

@@ -49,11 +49,17 @@ if __name__ == "__main__":
 
 
 def a_project(folder, **group):
-    files = {"job/caching.py": CACHING, "job/data/README": "", "sites/0.txt": "2", "sites/1.txt": "8"}
+    files = {
+        "job/caching.py": CACHING,
+        "job/data/README": "",
+        "job/data/cache.txt": "100",
+        "sites/0.txt": "2",
+        "sites/1.txt": "8",
+    }
     write_files(folder, files)
     groups = [{"name": "sites", "replicas": 2, **group}]
     job = manifest("cache", rounds=2, model={"name": "own"}, evaluation={"modes": []}, clientGroups=groups)
-    job["spec"]["inputs"] = ["../sites"]
+    job["spec"]["inputs"] = ["../sites", "data/README"]
     return write_manifest(folder / "job", job)
 
 
@@ -67,7 +73,7 @@ def assert_each_has_used_its_own(home):
         "client-1/job/rounds-1.txt": "12",
         "client-1/job/data/cache.txt": "8",
     }
-    assert not (home / "data/cache.txt").exists()
+    assert (home / "data/cache.txt").read_text() == "100"  # of a lone run
 
 
 def test_the_clients_of_a_host_and_its_trial_keep_their_files_apart(tmp_path):
@@ -75,10 +81,10 @@ def test_the_clients_of_a_host_and_its_trial_keep_their_files_apart(tmp_path):
 
     checked = fedjob("check", file, cwd=file.parent)
     assert "give the same updates in both orders" in checked.stdout, checked.stderr
-    assert not (file.parent / "data/cache.txt").exists()
     done = fedjob("run", file, "--dir", "run", cwd=file.parent)
 
-    assert "warning" not in done.stdout + done.stderr
+    assert (done.stdout + done.stderr).count("warning") == 1
+    assert 'list it: inputs: ["data/cache.txt"]' in done.stderr
     assert_each_has_used_its_own(file.parent)
 
 
@@ -102,7 +108,7 @@ def test_a_run_whose_code_writes_nothing_points_to_no_files(tmp_path):
     write_files(file.parent, {"caching.py": quiet, "data/cache.txt": "2"})
     write_files(tmp_path, {"deep/down/below/words.txt": "a"})
 
-    done = fedjob("run", file, "--set", "spec.inputs=[../deep/down/below/words.txt]", cwd=file.parent)
+    done = fedjob("run", file, "--set", "spec.inputs=[data, ../deep/down/below/words.txt]", cwd=file.parent)
 
     assert done.returncode == 0, done.stdout + done.stderr
     assert "your code has written" not in done.stdout + done.stderr
@@ -111,14 +117,29 @@ def test_a_run_whose_code_writes_nothing_points_to_no_files(tmp_path):
 @pytest.mark.parametrize("command", ["run", "check", "try"])
 def test_a_large_folder_is_refused_with_the_field_that_settles_it(tmp_path, command):
     file = a_project(tmp_path, trainer="caching.py")
-    with (file.parent / "weights.bin").open("wb") as weights:
+    with (file.parent / "weights.py").open("wb") as weights:
         weights.truncate(1_200_000_000)
 
     done = fedjob(command, file, cwd=file.parent)
 
     assert done.returncode
     assert "spec.inputs: each process gets a copy" in done.stderr
-    assert 'inputs: ["weights.bin"]' in done.stderr
+    assert "1,200 MB of code" in done.stderr
+
+
+@pytest.mark.parametrize("size", [8, 101_000_000])
+def test_a_script_that_saves_over_its_input_changes_nothing_of_the_users(tmp_path, size):
+    file = a_project(tmp_path, trainer="caching.py")
+    saving = CACHING.replace("note(index, epoch + 1)", "open('start.ckpt', 'r+b', 0).write(b'new')")
+    write_files(file.parent, {"caching.py": saving})
+    with (file.parent / "start.ckpt").open("wb") as start:
+        start.truncate(size)
+
+    done = fedjob("run", file, "--set", "spec.inputs=[data, ../sites, start.ckpt]", cwd=file.parent)
+
+    assert (file.parent / "start.ckpt").read_bytes() == bytes(size)
+    assert (done.returncode == 0) == (size == 8), done.stdout + done.stderr
+    assert ("write to another path" in done.stdout + done.stderr) == (size > 8)
 
 
 @pytest.mark.slow_except("caching.py")
@@ -128,6 +149,6 @@ def test_a_trial_names_the_input_that_its_copy_lacks_and_the_users_line(tmp_path
 
     done = fedjob("try", file, "--set", "spec.inputs=null", cwd=file.parent)
 
-    assert "lacks ../sites/0.txt; list it in `inputs`" in done.stderr
+    assert "lacks ../sites/0.txt; unless it is a cache, list it in `inputs`" in done.stderr
     assert f'File "{file.parent / "caching.py"}"' in done.stderr
     assert "cache.write_text(" in done.stderr

@@ -55,7 +55,7 @@ def a_job(folder, plan, *, per_site=1, **spec):
     (folder / "plan.json").write_text(json.dumps(plan))
     groups = [{"name": name, "replicas": per_site, "clientsPerPod": per_site, "trainer": "told:Told"} for name in SITES]
     defaults = {"rounds": 3, "model": {"name": "own"}, "clientGroups": groups, "evaluation": {"modes": []}}
-    return write_manifest(folder, manifest("told", **defaults | spec))
+    return write_manifest(folder, manifest("told", inputs=["plan.json"], **defaults | spec))
 
 
 def failure(folder):

@@ -20,7 +20,8 @@ def write_script(name, python, release, folder):
     add_program(folder, name)
     (folder / "targets.json").write_text(json.dumps(TARGETS))
     group = {"name": "clients", "replicas": len(TARGETS), "trainer": name}
-    (folder / "job.yaml").write_text(yaml.safe_dump(manifest("script", **SPEC, clientGroups=[group])))
+    job = manifest("script", **SPEC, inputs=["targets.json"], clientGroups=[group])
+    (folder / "job.yaml").write_text(yaml.safe_dump(job))
     fedjob = (python, "-m", "fedjob")
     variables = os.environ | {"PYTHONPATH": release.python_path()}
     command(*fedjob, "run", "job.yaml", cwd=folder, env=variables, seconds=600)

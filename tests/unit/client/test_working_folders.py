@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tarfile
 from contextlib import chdir, contextmanager
+from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
 from unittest import mock
 
@@ -18,10 +19,10 @@ import pytest
 
 from fedjob._cluster.code.exclusions import Exclusions
 from fedjob_client._files import folders
-from fedjob_client.errors import TrainerError
-from fedjob_protocol._user_code import copies, listing
+from fedjob_client.errors import TrainerError, input_hint
+from fedjob_protocol._user_code import copies, listing, shared_inputs
 from fedjob_protocol._user_code.selection import Why
-from fedjob_protocol._user_code.workspace import Workspace, close_workspace, open_workspace
+from fedjob_protocol._user_code.workspace import Workspace, close_workspace, open_workspace, own_path
 from fedjob_protocol.aggregator_api import TrainingReport
 from tests.support.own_code import write_files
 from tests.unit.client.builders import a_config
@@ -38,9 +39,15 @@ def home(tmp_path, monkeypatch):
     return folder
 
 
-def opened(home, run="one", **values):
+@pytest.fixture
+def large(monkeypatch):
+    """All inputs count as large."""
+    monkeypatch.setattr(listing, "MAX_DATA_FILES", 0)
+
+
+def opened(home, run="one", *, is_bundle=True, **values):
     write_files(home / "runs" / run, {"job.json": "{}", "lock": ""})
-    return open_workspace(Workspace(home=str(home), **values), home / "runs" / run)
+    return open_workspace(Workspace(home=str(home), is_bundle=is_bundle, **values), home / "runs" / run)
 
 
 def config_of(index, **values):
@@ -72,11 +79,11 @@ def refuse_hard_links(monkeypatch):
     monkeypatch.setattr(os, "link", mock.Mock(side_effect=OSError(errno.EXDEV, "another disk")))
 
 
-@pytest.mark.parametrize("way", ["copied", "input", "input on another disk", "data", "much data"])
+@pytest.mark.parametrize("way", ["copied", "input", "much input", "much input without hard links", "data", "much data"])
 def test_other_programs_see_real_files(home, tmp_path, monkeypatch, way):
-    if "another disk" in way:
+    if "without hard links" in way:
         refuse_hard_links(monkeypatch)
-    if way == "much data":
+    if "much" in way:
         monkeypatch.setattr(listing, "MAX_DATA_FILES", len(IMAGES) - 1)
     workspace = opened(home, inputs=["im*"] if "input" in way else [], data=["images"] if "data" in way else [])
     with as_client(workspace, data={"name": "own", "path": "images" if "data" in way else None}):
@@ -85,7 +92,7 @@ def test_other_programs_see_real_files(home, tmp_path, monkeypatch, way):
             archive.add("images")
             archived = [member.name for member in archive.getmembers() if member.isfile()]
         assert sorted(found) == archived == sorted(IMAGES)
-        assert Path("images/a/1.txt").samefile(home / "images/a/1.txt") == (way in {"input", "much data"})
+        assert not Path("images/a/1.txt").samefile(home / "images/a/1.txt")
 
 
 @pytest.mark.parametrize("hosts", [None, 2])
@@ -111,22 +118,131 @@ def test_the_initial_model_is_copied_beside_data_that_are_too_large(home, monkey
     workspace = opened(home, data=["images", "start.safetensors"])
     with as_client(workspace, data={"name": "own", "path": "images"}, model_file="start.safetensors"):
         Path("start.safetensors").write_text("trained")
-        assert Path("images/a/0.txt").samefile(home / "images/a/0.txt")
+        folders.check_shared_inputs(config_of(0))
     assert (home / "start.safetensors").read_text() == "weights"
 
 
-@pytest.mark.parametrize("values", [{"inputs": ["data"]}, {"copies_data": False}])
-def test_data_that_are_listed_as_inputs_or_belong_to_a_site_are_not_copied(home, values):
-    with as_client(opened(home, data=["data"], **values), data={"name": "own", "path": "data"}):
-        assert Path("data/rows.txt").samefile(home / "data/rows.txt")
+@pytest.mark.parametrize("hosts", [None, 2])
+@pytest.mark.parametrize("file", ["log.txt", "data/rows.txt", "linked/rows.txt", "../common/words.txt"])
+def test_a_client_that_writes_into_an_input_changes_only_its_own(home, file, hosts):
+    (home / "linked").symlink_to("data")
+    before = (home / file).read_text()
+    workspace = opened(home, is_bundle=False, inputs=["*.txt", "data", "linked", "../common"])
+    for index in (0, 1):
+        with as_client(workspace, 0 if hosts else index, hosts=hosts):
+            folders.switch_client(config_of(index))
+            assert Path(file).read_text() == before
+            Path(file).write_text(str(index))
+    close_workspace(workspace)
+
+    assert (home / file).read_text() == before
+    assert sorted(texts(workspace.root).values()) == ["0", "1"]
 
 
-def test_a_large_input_that_is_a_link_to_a_file_is_a_real_file(home, monkeypatch):
-    monkeypatch.setattr(copies, "MAX_BYTES", 0)
+@pytest.mark.usefixtures("large")
+@pytest.mark.parametrize("hosts", [None, 2])
+@pytest.mark.parametrize("way", ["input", "linked input", "data"])
+def test_a_write_into_a_large_input_spares_the_users_file_and_fails_the_clients(home, way, hosts):
+    (home / "linked").symlink_to("data")
+    name = "linked" if "linked" in way else "data"
+    file = Path(name, "rows.txt")
+    data = {"name": "own", "path": name if way == "data" else None}
+    workspace = opened(home, is_bundle=False, inputs=[name] if "input" in way else [])
+    with as_client(workspace, 2, data=data):
+        assert not file.stat().st_mode & 0o222
+        assert "write to another path" in input_hint(PermissionError(errno.EACCES, "denied", str(file)))
+        folders.check_shared_inputs(config_of(2))
+    with as_client(workspace, hosts=hosts, data=data) as config:
+        file.chmod(0o600)  # root can do without this
+        file.write_text("wors")
+        with pytest.raises(TrainerError, match=rf"written into its copy of {name}.rows\.txt"):
+            folders.check_shared_inputs(config)
+    with as_client(workspace, 2, data=data) as config, pytest.raises(TrainerError):
+        folders.check_shared_inputs(config)
+    assert texts(home / "data") == {"rows.txt": "rows"}
+
+    with as_client(opened(home, is_bundle=False, inputs=[name])) as config:  # the run is resumed
+        assert file.read_text() == "rows"
+        folders.check_shared_inputs(config)
+
+
+@pytest.mark.usefixtures("large")
+def test_large_inputs_take_room_once_and_only_while_the_run_lasts(home):
+    workspace = opened(home, is_bundle=False, inputs=["images", "log.txt"])
+    workspace.share_inputs(())
+    for index in range(3):
+        with as_client(workspace, index) as config:
+            Path("new").write_text(str(index))
+            Path("new").replace("log.txt")  # as libraries save checkpoints
+            folders.check_shared_inputs(config)
+    copied = {file.stat().st_ino for file in Path(workspace.root).glob("*/project/images/*/*")}
+    close_workspace(workspace)
+
+    assert len(copied) == len(IMAGES)
+    assert (home / "log.txt").read_text() == "mine\n"
+    assert texts(workspace.root) == {f"client-{index}/project/log.txt": str(index) for index in range(3)}
+
+
+@pytest.mark.usefixtures("large")
+@pytest.mark.parametrize("limit", ["time", "disk"])
+def test_inputs_that_cannot_be_cloned_and_are_too_large_are_refused_before_they_are_copied(home, monkeypatch, limit):
+    monkeypatch.setattr(shared_inputs, "_clone", lambda *_: False)
+    if limit == "time":
+        monkeypatch.setattr(shared_inputs, "MAX_COPIED_BYTES", 40)
+    else:
+        monkeypatch.setattr(shutil, "disk_usage", lambda _: mock.Mock(free=80))
+    workspace = opened(home, inputs=["images"])
+    with pytest.raises(OSError, match=r"such as images.*an absolute path"):
+        workspace.share_inputs(())
+    assert texts(workspace.root) == {}
+
+
+@pytest.mark.parametrize("is_large", [False, True])
+def test_a_sites_trainer_gets_a_copy_of_the_data_that_the_policy_names_by_an_absolute_path(home, monkeypatch, is_large):
+    monkeypatch.setattr(listing, "MAX_DATA_FILES", 0 if is_large else 5)
+    rows = home / "data/rows.txt"
+    workspace = opened(home, is_bundle=False, data=[str(rows)])
+    with as_client(workspace, data={"name": "own", "path": str(rows)}):
+        assert own_path(rows).read_text() == "rows"
+        assert not own_path(rows).samefile(rows)
+        assert own_path(home.parent / "common/words.txt") == home.parent / "common/words.txt"
+
+
+@pytest.mark.parametrize("cache", ["ready.npy", "ready.json", "ready/part.arrow", "net/ready.pt", "data/ready"])
+def test_a_copy_has_the_code_and_what_the_job_declares_but_no_cache_of_a_lone_run(home, cache):
+    code = dict.fromkeys(["train.py", "net/wide.py", f"net/fast{EXTENSION_SUFFIXES[0]}"], "")
+    write_files(home, {**code, cache: "of one site"})
+    workspace = opened(home, is_bundle=False, inputs=["log.txt"])
+    with as_client(workspace, data={"name": "own", "path": "data/rows.txt"}):
+        assert set(texts(".")) == {*code, "log.txt", "data/rows.txt"}
+        assert not Path("ready").exists()
+
+
+@pytest.mark.parametrize(("path", "named"), [("log.txt", "log.txt"), ("data/new log", "data"), ("absent/a.txt", None)])
+def test_an_error_names_the_file_or_folder_that_is_not_listed(home, path, named):
+    with as_client(opened(home, is_bundle=False)):
+        with pytest.raises(FileNotFoundError) as raised:
+            Path(path).read_text()
+        hint = input_hint(raised.value)
+    assert f"lacks {named}; unless it is a cache, list it in `inputs`" in hint if named else not hint
+
+
+def test_a_table_is_read_beside_the_files_that_belong_to_it(home):
+    write_files(home, dict.fromkeys(["labels.csv", "rows.sas7bdat", "formats.sas7bcat"], ""))
+    workspace = opened(home, is_bundle=False)
+    with as_client(workspace, data={"name": "images", "path": "labels.csv"}) as config:
+        assert config.data.path == str(home / "labels.csv")
+    with as_client(workspace, 1, data={"name": "table", "path": "rows.sas7bdat"}):
+        assert set(texts(".")) == {"rows.sas7bdat", "formats.sas7bcat"}
+
+
+@pytest.mark.usefixtures("large")
+def test_a_large_input_that_is_a_link_to_a_file_is_a_real_file(home):
     (home / "data/words.txt").symlink_to("../../common/words.txt")
     with as_client(opened(home, inputs=["data"])):
         assert not Path("data/words.txt").is_symlink()
-        assert Path("data/words.txt").samefile(home.parent / "common/words.txt")
+        assert Path("data/words.txt").read_text() == "words"
+        assert not Path("data/words.txt").samefile(home.parent / "common/words.txt")
 
 
 def test_a_copy_lacks_a_run_whose_lock_is_gone_but_has_the_users_logs(home):
@@ -134,17 +250,6 @@ def test_a_copy_lacks_a_run_whose_lock_is_gone_but_has_the_users_logs(home):
     with as_client(opened(home)):
         assert not Path("old").exists()
         assert set(texts("notes")) == {"job.json", "logs/a"}
-
-
-def test_much_input_on_another_disk_is_not_copied(home, monkeypatch):
-    refuse_hard_links(monkeypatch)
-    monkeypatch.setattr(copies, "MAX_BYTES", 2 * len("pixels"))
-    workspace = opened(home, inputs=["images"])
-    with as_client(workspace):
-        assert [Path(name).is_symlink() for name in IMAGES] == [False] * 2 + [True] * 6
-        assert texts("images") == texts(home / "images")
-    close_workspace(workspace)
-    assert texts(workspace.root) == {}
 
 
 def test_a_copy_lacks_tools_runs_keys_and_the_data_of_others(home):
@@ -191,7 +296,7 @@ def test_the_users_files_survive_and_only_the_clients_own_stay(home):
 def test_code_is_imported_from_the_copy_and_forgotten_after_a_trial(home, code):
     write_files(home / code, {"beside.py": "", "vocabulary": "words"})
     with as_process(home):
-        config = config_of(0, trainer_path=os.path.normpath(home / code))
+        config = config_of(0, trainer_path=os.path.normpath(home / code), inputs=[f"{code}/vocabulary"])
         with folders.trial_folder(config):
             sys.path.insert(0, folders.in_copy(config).trainer_path)
             file = Path(importlib.import_module("beside").__file__)
@@ -306,10 +411,10 @@ def test_the_clients_of_one_pod_have_their_own_files(home):
 @pytest.mark.parametrize(("limit", "value"), [("MAX_FILES", 8), ("MAX_BYTES", 20)])
 def test_a_folder_that_is_too_large_names_what_to_list(home, monkeypatch, limit, value):
     monkeypatch.setattr(listing, limit, value)
-    with pytest.raises(listing.TooLargeError, match=r'inputs: \["images"\]$'):
-        Workspace(home=str(home)).entries()
-    assert Workspace(home=str(home), inputs=["images"]).entries()
-    assert Workspace(home=str(home), data=["images"]).entries(["images"])
+    with pytest.raises(listing.TooLargeError, match=r"most files are in images.*`inputs`"):
+        Workspace(home=str(home), is_bundle=True).entries()
+    assert Workspace(home=str(home), is_bundle=True, inputs=["images"]).entries()
+    assert Workspace(home=str(home), is_bundle=True, data=["images"]).entries(["images"])
 
 
 @pytest.mark.parametrize("was_killed", [False, True])
@@ -405,7 +510,8 @@ def test_a_copy_that_the_user_has_deleted_after_a_kill_is_made_anew(home):
         assert texts(".") == before
 
 
-def test_a_host_looks_at_no_file_of_an_input_after_a_turn(home):
+def test_a_host_keeps_no_file_of_a_large_input_apart(home, monkeypatch):
+    monkeypatch.setattr(listing, "MAX_DATA_FILES", len(IMAGES) - 1)
     with as_client(opened(home, inputs=["images"]), hosts=2):
         folders.switch_client(config_of(0))
         with Path("log.txt").open("r+b") as log, mmap.mmap(log.fileno(), 0) as content:

@@ -7,7 +7,8 @@ from pathlib import Path
 from fedjob._errors import file_errors
 from fedjob._local.folder import RunFolder
 from fedjob._manifest.checks import is_copied, workspace_of
-from fedjob._observer import inform, warn
+from fedjob._observer import inform, observer, warn
+from fedjob_operator._api.resolve import runs_own_code
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._user_code.workspace import close_workspace, open_workspace
 
@@ -21,7 +22,10 @@ def working_folders(job: FederatedJob, folder: RunFolder, home: Path, import_pat
     with file_errors(folder.path):
         workspace = open_workspace(workspace_of(job, home, import_path), folder.path)
     root = Path(workspace.root)
+    reads_data = any(runs_own_code(job.spec, group) for group in job.spec.client_groups)
     try:
+        with file_errors(folder.path), observer().waiting("copying the job's inputs"):
+            workspace.share_inputs(workspace.data if reads_data else ())
         yield workspace.variables()
     finally:
         try:

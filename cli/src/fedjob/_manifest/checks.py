@@ -19,7 +19,9 @@ from fedjob._local.locations import remote
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._manifest.requirements import check_requirements
 from fedjob._manifest.traits import with_traits
+from fedjob._manifest.unlisted import warn_of_unlisted
 from fedjob._manifest.workload import drafting_of
+from fedjob_operator._api.code import has_whole_folder, local_inputs
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import declared_paths, scripts_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -52,6 +54,8 @@ def check_here(job: FederatedJob, home: Path, code: Code) -> None:
         raise ManifestError(problems)
     if problems := copy_problems(job, home, str(code.folder)):
         raise ManifestError(problems)
+    if is_copied(job):
+        warn_of_unlisted(job.spec, code, workspace_of(job, home, str(code.folder)))
     check_objects(filter(is_object_url, _locations(job).values()))
 
 
@@ -64,8 +68,13 @@ def is_copied(job: FederatedJob) -> bool:
 
 def workspace_of(job: FederatedJob, home: Path, import_path: str) -> Workspace:
     """Return the workspace from which the processes of a job make their copies."""
-    inputs = job.spec.inputs or ()
-    return Workspace(home=str(home.resolve()), import_path=import_path, inputs=inputs, data=declared_paths(job.spec))
+    return Workspace(
+        home=str(home.resolve()),
+        import_path=import_path,
+        inputs=local_inputs(job.spec),
+        data=declared_paths(job.spec),
+        is_bundle=has_whole_folder(job),
+    )
 
 
 def copy_problems(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:

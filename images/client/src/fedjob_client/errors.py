@@ -18,7 +18,8 @@ from fedjob_protocol._codes.errors import FedJobError
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._packages import OUR_PACKAGES
 from fedjob_protocol._runtime.full_volumes import with_full_volume
-from fedjob_protocol._user_code.workspace import missing_input, with_users_paths
+from fedjob_protocol._user_code.settings import has_code
+from fedjob_protocol._user_code.workspace import is_shared_input, missing_input, with_users_paths
 from fedjob_protocol.aggregator_api import MAX_TRACEBACK
 
 DOWNLOAD_ORIGINS: Final[dict[str, str]] = {}
@@ -176,6 +177,9 @@ class Cancelled(FedJobError):  # noqa: N818 - not an error: trainers let it pass
     """Raised by `TrainConfig.on_epoch` and `TrainConfig.check_cancelled` to stop a cancelled training."""
 
 
+READ_ONLY_INPUT: Final = "large inputs and data are shared by all clients, and only read; write to another path"
+_UNSENT: Final = "if it is in the job's folder, send it with --include, or code.include"
+_OF_MISSING_FILES: Final = ("FileNotFoundError", "ModuleNotFoundError")
 MESSAGE_END: Final = 450
 """Characters that are kept at both ends of a long message."""
 _LIBRARIES: Final = (*(sysconfig.get_paths()[name] for name in ("stdlib", "purelib", "platlib")), "<")
@@ -186,6 +190,9 @@ def public_message(error: BaseException) -> str | None:
     """Return what the server of a member may read of an error; ``None`` if it could quote the data."""
     if isinstance(error, ColumnError | StateError | _MisuseError | NonFiniteError):
         return error.public
+    kind = type(raised_by_user(error)).__name__  # an error from a script's process has only the name of its type
+    if kind in _OF_MISSING_FILES:
+        return f"{kind}; the client's log names the file; {_UNSENT}"
     return str(error) if isinstance(error, RefusedError) else None
 
 
@@ -210,9 +217,17 @@ def one_line(error: BaseException) -> str:
 
 
 def input_hint(error: BaseException) -> str:
-    """Return the end of a message about a file that the user has, but this process's copy of the job's folder lacks."""
+    """Return the end of a message about a file that this process's copy of the job's folder lacks, or only reads."""
+    if isinstance(error, PermissionError) and is_shared_input(error.filename):
+        return f" ({READ_ONLY_INPUT})"
+    if isinstance(error, FileNotFoundError | ModuleNotFoundError) and has_code(os.environ):
+        return f" ({_UNSENT})"
     name = missing_input(str(error)) if isinstance(error, FileNotFoundError) else None
-    return f" (the process's copy of the job's folder lacks {name}; list it in `inputs`)" if name else ""
+    return (
+        f" (the process's copy of the job's folder lacks {name}; unless it is a cache, list it in `inputs`)"
+        if name
+        else ""
+    )
 
 
 def explained(error: BaseException) -> str:

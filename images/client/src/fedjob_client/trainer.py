@@ -25,6 +25,7 @@ from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import Cancelled, ClientError, DataError, TrainerError, _MisuseError, one_line
 from fedjob_protocol._numerics.seeds import pass_seed
 from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._user_code.workspace import own_path
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.config import CLAIM_FOLDER, DataConfig, Device, ModelConfig, Role
 from fedjob_protocol.training import TrainingConfig
@@ -207,7 +208,7 @@ class ClientContext:
         """Return the file or folder of ``data.path``; for an object's URL, a local copy."""
         if self.data.path is None:
             raise DataError("the trainer needs data.path, but the manifest has none; add it")
-        path = Path(local_copy(self.data.path))
+        path = own_path(Path(local_copy(self.data.path)))
         if path.is_relative_to(CLAIM_FOLDER) and Path(CLAIM_FOLDER).is_dir() and not path.exists():
             raise DataError(f"{path}: there is no such file on the claim; correct data.path")
         return path

@@ -6,6 +6,7 @@ from fedjob_operator._api.resolve import evaluation_modes, federation_group, run
 from fedjob_operator._api.site_code import site_code
 from fedjob_operator._api.spec import ClientGroup, CodeSpec, FederatedJobSpec
 from fedjob_operator._api.types import EvaluationMode
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._user_code.settings import entry_modules
 
@@ -53,6 +54,21 @@ def imported_modules(spec: FederatedJobSpec, groups: Iterable[ClientGroup]) -> t
     if algorithm_code(spec):
         modules.add(module_of(spec.strategy.name) or "")
     return tuple(sorted(modules))
+
+
+def has_whole_folder(job: FederatedJob) -> bool:
+    """Return whether local processes get all files of the job's folder.
+
+    A commit is whole, as in a pod. A run that a release up to 0.6 has begun goes on with the files that it had.
+    """
+    is_old = job.status.rounds.committed >= 0 and job.status.accepted_by in (None, "0.6.0")
+    return is_old or bool(job.spec.code and job.spec.code.git)
+
+
+def local_inputs(spec: FederatedJobSpec) -> tuple[str, ...]:
+    """Return the paths and patterns of the files that local processes get beside the code."""
+    included = spec.code.include if spec.code and not spec.code.git else None
+    return (*(spec.inputs or ()), *(included or ()))
 
 
 def is_plain_archive(code: CodeSpec) -> bool:

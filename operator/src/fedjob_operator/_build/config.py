@@ -4,6 +4,7 @@ It has all that stays the same over the rounds: model, data, trainer and privacy
 starts. A member, which its site starts, gets it in a request after it has registered.
 """
 
+from fedjob_operator._api.code import has_whole_folder, local_inputs
 from fedjob_operator._api.data_claims import as_mounted
 from fedjob_operator._api.resolve import (
     built_in_parameter,
@@ -97,7 +98,7 @@ def client_config(
     is_member = group.external is not None and not is_evaluator
     starts_script = is_script(group.trainer) and not is_member
     training = training_of(spec, group)
-    inputs = spec.inputs if trainer_path else None  # only a local process has a copy of the job's folder
+    inputs = local_inputs(spec) if trainer_path else ()  # only a local process has a copy of the job's folder
     overlap = same_rows(spec, group, has_pods=has_pods) if group.trainer and not is_evaluator else None
     return ClientConfig(
         job_uid=job.training_uid,
@@ -112,7 +113,8 @@ def client_config(
         same_rows=str(overlap) if overlap else None,
         trainer=group.trainer,
         trainer_path=trainer_path if runs_own_code(spec, group) else None,
-        inputs=inputs or (),
+        inputs=inputs,
+        has_whole_folder=bool(trainer_path) and has_whole_folder(job),
         job_data=declared_paths(spec) if trainer_path and runs_own_code(spec, group) else (),
         args=group.args or (),
         first_args=layout_entry(job, index).first_args,

@@ -5,5 +5,5 @@ The files come from `git`, or in an archive. `packages` adds the wheels for thei
 makes. Start with `preparation`.
 
 `scripts` finds a trainer that is a script. On one machine, `workspace` gives each process a copy of the job's folder,
-as a pod has: `listing` says what is in it, and `copies` makes it.
+as a pod has: `listing` says what is in it, and `copies` makes it, with links to the `shared_inputs`.
 """

@@ -14,12 +14,12 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob_protocol._user_code.listing import MAX_BYTES, Entry
+from fedjob_protocol._user_code.listing import Entry
+from fedjob_protocol._user_code.shared_inputs import SHARED_FOLDER, share, shared_file
 
 _COMPILED: Final = "__pycache__"
 _COPIED: Final = 0
-_UNLINKED_INPUT: Final = 1
-"""In a recorded version, both stand in place of the inode, which only a hard link has."""
+"""In a recorded version, it stands in place of the inode, which only a link to a shared input has."""
 
 
 class Copy:
@@ -34,8 +34,7 @@ class Copy:
         self._record = root.with_name(f".{root.name}.json")
         self._turn = root.with_name(f".{root.name}.turn")
         self._partial = root.with_name(f".{root.name}.part")
-        self._spare_bytes = MAX_BYTES
-        """The bytes of inputs that may still be copied where no hard link is possible."""
+        self._shared = root.with_name(SHARED_FOLDER)
 
     def is_filled(self) -> bool:
         """Return whether `fill` has finished, and `empty` has not begun since."""
@@ -56,7 +55,8 @@ class Copy:
         self._write(removed=sorted(removed), folders=sorted(folders), pending=[entry.name for entry in files])
         for name in folders:
             os.makedirs(self.at(name), exist_ok=True)
-        versions = {entry.name: self._put(entry.name, is_input=entry.is_input) for entry in files}
+        share(self.home, self._shared, files)
+        versions = {entry.name: self._put(entry.name, is_shared=entry.is_shared) for entry in files}
         self._write(is_filled=True, removed=sorted(removed), folders=sorted(folders), files=versions)
 
     def empty(self) -> None:
@@ -88,6 +88,15 @@ class Copy:
                 os.rmdir(path)
         self._write(removed=removed)
 
+    def shared_versions(self) -> list[tuple[str, list[int]]]:
+        """Return the name of each shared input, with its version when the copy was filled."""
+        return [(name, old) for name, old in self._read()["files"].items() if old and old[2] != _COPIED]
+
+    def is_overwritten(self, name: str, version: list[int]) -> bool:
+        """Return whether a process has written into a shared input. Its mode does not stop root."""
+        present = _version(shared_file(self._shared, name))
+        return present is not None and present[:2] != version[:2]
+
     def end_turns(self) -> None:
         """Give the last client of a host, which may have been killed, its files."""
         with suppress(FileNotFoundError, ValueError):  # no client has had a turn
@@ -115,7 +124,7 @@ class Copy:
 
     def restore(self, name: str, version: list[int]) -> list[int] | None:
         """Put back a file that a client of a host has changed, and return its version."""
-        present = self._put(name, is_input=version[2] != _COPIED)
+        present = self._put(name, is_shared=version[2] != _COPIED)
         if not _is_same(version, present):  # the user has edited it meanwhile
             record = self._read()
             self._write(**record | {"files": record["files"] | {name: present}})
@@ -136,36 +145,27 @@ class Copy:
 
         return is_plain
 
-    def _put(self, name: str, *, is_input: bool) -> list[int] | None:
+    def _put(self, name: str, *, is_shared: bool) -> list[int] | None:
         source = os.path.normpath(f"{self.home}{os.sep}{name}")
         target = self.at(name)
-        if is_input and (version := _hard_link(source, target)):
-            return version
+        if is_shared:
+            with suppress(OSError):  # the disk has no hard links, or the input cannot be read
+                os.link(shared_file(self._shared, name), target)
+                return _version(target)
         try:
-            if is_input and not self._reserve(source):
-                _symbolic_link(source, target)
-            else:
-                status = os.stat(source)
-                shutil.copyfile(source, self._partial)
-                os.chmod(self._partial, status.st_mode & 0o777 | stat.S_IWUSR)  # Windows deletes no read-only file
-                os.utime(self._partial, ns=(status.st_atime_ns, status.st_mtime_ns))
-                os.replace(self._partial, target)
-        except (FileNotFoundError, NotADirectoryError):  # the user has just deleted it, or the client its folder
+            status = os.stat(source)
+            shutil.copyfile(source, self._partial)
+            os.chmod(self._partial, status.st_mode & 0o777 | stat.S_IWUSR)  # Windows deletes no read-only file
+            os.utime(self._partial, ns=(status.st_atime_ns, status.st_mtime_ns))
+            os.replace(self._partial, target)
+        except (FileNotFoundError, NotADirectoryError, IsADirectoryError):  # the user or the client has replaced it
             return None
         except PermissionError:
             if os.access(source, os.R_OK):
                 raise
             return None
         status = os.lstat(target)
-        return [status.st_size, status.st_mtime_ns, _UNLINKED_INPUT if is_input else _COPIED]
-
-    def _reserve(self, source: str) -> bool:
-        """Return whether an input is a file that may still be copied, and count its bytes if so."""
-        size = os.path.getsize(source)
-        if os.path.isdir(source) or size > self._spare_bytes:
-            return False
-        self._spare_bytes -= size
-        return True
+        return [status.st_size, status.st_mtime_ns, _COPIED]
 
     def _read(self) -> dict[str, Any]:
         record = {"is_filled": False, "removed": [], "files": {}, "folders": [], "pending": []}
@@ -252,23 +252,6 @@ def merge(source: str, target: str) -> None:
         os.replace(source, target)
 
 
-def _hard_link(source: str, target: str) -> list[int] | None:
-    """Link an input if that is possible, and return its version. Only a hard link is a real file to every program."""
-    with suppress(OSError):
-        status = os.stat(source)
-        if stat.S_ISREG(status.st_mode):
-            os.link(os.path.realpath(source) if os.path.islink(source) else source, target)
-            return [status.st_size, status.st_mtime_ns, status.st_ino]
-    return None
-
-
-def _symbolic_link(source: str, target: str) -> None:
-    try:
-        os.symlink(os.path.realpath(source), target, target_is_directory=os.path.isdir(source))
-    except OSError as error:
-        raise OSError(f"cannot link the input {source}; keep the run's folder on the same disk: {error}") from None
-
-
 def _version(path: str) -> list[int] | None:
     """Return the size, time and inode of a file."""
     try:
@@ -279,5 +262,5 @@ def _version(path: str) -> list[int] | None:
 
 
 def _is_same(recorded: list[int] | None, present: list[int] | None) -> bool:
-    """Return whether a client has left a file alone. A hard link counts as unchanged even if the input was edited."""
-    return bool(recorded and present and (recorded[:2] == present[:2] or _UNLINKED_INPUT < recorded[2] == present[2]))
+    """Return whether a client has left a file alone. A shared input never becomes the client's own."""
+    return bool(recorded and present and (recorded[:2] == present[:2] or _COPIED < recorded[2] == present[2]))

@@ -1,15 +1,18 @@
 """List what belongs in a copy of a job's folder, and refuse a folder that is too large.
 
+Like a submitted bundle, a copy has the Python files and what the job declares. Any other file may be a cache that the
+code has left while it ran alone, and would stand in for each client's data.
+
 All names are relative to the *home*, the folder in which the job's relative paths start. They may begin with ``..``.
 """
 
 import glob
-import json
 import os
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
+from importlib.machinery import EXTENSION_SUFFIXES
 from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -18,12 +21,14 @@ from fedjob_protocol._user_code.old_runs import WORK_PREFIX, old_outputs
 
 COPIES_FOLDER: Final = "client-files"
 """The subfolder of a run, or of a site's job, that holds the copies."""
-MAX_FILES: Final = 20_000
+MAX_FILES: Final = 200_000
+"""The files among which the code is searched."""
 MAX_BYTES: Final = 1_100_000_000
-"""Both leave room for the largest commit that `git_tree` accepts."""
+"""It leaves room for the largest commit that `git_tree` accepts."""
 MAX_DATA_FILES: Final = 1_000
 MAX_DATA_BYTES: Final = 100_000_000
-"""A process's own data are copied up to these limits, and linked beyond them."""
+"""Up to these limits, each process has its own copy of inputs. Larger ones are *shared*, and can only be read."""
+_CODE_SUFFIXES: Final = (".py", *EXTENSION_SUFFIXES)
 _RUN_MARKERS: Final = (
     ("lock", "job.json"),
     ("lock", "logs"),
@@ -48,12 +53,9 @@ class Entry(NamedTuple):
 
     name: str
     is_folder: bool
-    is_input: bool
-    """True if it is only read, so that a link can stand for it."""
+    is_shared: bool
     size: int = 0
-    """The bytes to copy."""
-    is_link: bool = False
-    """True for an input that is a symbolic link to a folder."""
+    """The bytes to copy for each process."""
 
 
 def is_environment(path: str | Path) -> bool:
@@ -73,7 +75,7 @@ def matches(home: Path, patterns: Iterable[str]) -> list[str]:
     def is_searched(name: str) -> bool:
         if os.path.basename(name) in ("", os.curdir, os.pardir):
             return True
-        return not _is_left_out(os.path.join(home, name)) and is_searched(os.path.dirname(name))
+        return not is_left_out(os.path.join(home, name)) and is_searched(os.path.dirname(name))
 
     names = []
     for pattern in patterns:
@@ -97,30 +99,30 @@ def names_of(home: Path, paths: Iterable[str], within: Sequence[Path] | None = N
 
 
 def listing(
-    home: Path, *, code: Sequence[str], inputs: Sequence[str], own_data: Sequence[str], left_out: Sequence[str]
+    home: Path, *, code: Sequence[str], inputs: Sequence[Sequence[str]], left_out: Sequence[str], is_whole: bool
 ) -> list[Entry]:
-    """Return the entries of a copy, each folder before its content.
+    """Return the entries of a copy.
 
     Args:
         home: The resolved home.
-        code: The names of further folders to copy.
-        inputs: The names of what does not count for the limits, and is linked.
-        own_data: Those of the inputs that the code may write into. They are copied if they are small.
+        code: The names of further folders with code.
+        inputs: The names of other files and folders, in lists that each count together for the limits of data.
         left_out: The names of what is missing from the copy, unless it is an input.
+        is_whole: Also take the files that are no code, from the home and the folders of code.
 
     Raises:
         TooLargeError: The files other than the inputs exceed a limit.
     """
     folders = [os.curdir, *code]
-    skipped = {*folders, *inputs, *left_out, *(os.path.relpath(path, home) for path in old_outputs(home))}
-    copied = (entry for name in dict.fromkeys(folders) if name not in inputs for entry in _tree(home, name, skipped))
-    entries = list(islice(copied, 10 * MAX_FILES))  # these suffice to name the large folders
-    _check_size(home, entries)
-    others = {*inputs, *folders}
-    small = _small(home, own_data, others)
-    linked = [entry for name in inputs for entry in _tree(home, name, others, is_input=name not in small)]
-    links = tuple(f"{entry.name}{os.sep}" for entry in linked if entry.is_link)  # a link brings all that is below it
-    return entries + [entry for entry in linked if not entry.name.startswith(links)]
+    declared = [name for names in inputs for name in names]
+    others = {*declared, *folders}
+    skipped = {*others, *left_out, *(os.path.relpath(path, home) for path in old_outputs(home))}
+    found = (entry for name in dict.fromkeys(folders) if name not in declared for entry in _tree(home, name, skipped))
+    searched = list(islice(found, MAX_FILES + 1))
+    entries = [entry for entry in searched if is_whole or (entry.name.endswith(_CODE_SUFFIXES) and not entry.is_folder)]
+    _check_size(home, searched, entries)
+    small = {name for names in inputs for name in _small(home, names, others)}
+    return entries + [entry for name in declared for entry in _tree(home, name, others, is_shared=name not in small)]
 
 
 def _small(home: Path, names: Sequence[str], skipped: set[str]) -> list[str]:
@@ -136,20 +138,19 @@ def _small(home: Path, names: Sequence[str], skipped: set[str]) -> list[str]:
 
 
 def _tree(
-    home: Path, name: str, skipped: set[str], *, is_input: bool = False, above: tuple[str, ...] = ()
+    home: Path, name: str, skipped: set[str], *, is_shared: bool = False, above: tuple[str, ...] = ()
 ) -> Iterator[Entry]:
-    """Yield a file, or a folder and its content. The user's links are followed, except among the inputs."""
+    """Yield a file, or a folder and its content. The user's links are followed."""
     path = os.path.normpath(os.path.join(home, name))
     with suppress(OSError):  # the user's code could not read it either
-        is_file = os.path.isfile(path)
-        if is_file or (is_input and os.path.islink(path)):
-            yield Entry(name, is_folder=False, is_input=is_input, size=os.path.getsize(path), is_link=not is_file)
+        if os.path.isfile(path):
+            yield Entry(name, is_folder=False, is_shared=is_shared, size=os.path.getsize(path))
             return
         real = os.path.realpath(path)
         if any(Path(folder).is_relative_to(real) for folder in above):  # the link leads in a circle
             return
         children = sorted(os.scandir(path), key=lambda child: child.name)
-        yield Entry(name, is_folder=True, is_input=is_input)
+        yield Entry(name, is_folder=True, is_shared=is_shared)
         for child in children:
             below = child.name if name == os.curdir else f"{name}{os.sep}{child.name}"
             if name.endswith(os.pardir) and home.is_relative_to(child.path):  # it leads back to the home
@@ -158,12 +159,13 @@ def _tree(
                 continue
             with suppress(OSError):  # a broken link must not hide the files after it
                 if child.is_file():
-                    yield Entry(below, is_folder=False, is_input=is_input, size=0 if is_input else child.stat().st_size)
-                elif child.is_dir() and not _is_left_out(child.path):
-                    yield from _tree(home, below, skipped, is_input=is_input, above=(*above, real))
+                    size = 0 if is_shared else child.stat().st_size
+                    yield Entry(below, is_folder=False, is_shared=is_shared, size=size)
+                elif child.is_dir() and not is_left_out(child.path):
+                    yield from _tree(home, below, skipped, is_shared=is_shared, above=(*above, real))
 
 
-def _is_left_out(folder: str) -> bool:
+def is_left_out(folder: str) -> bool:
     """Return whether a folder is an environment, or that of a run, a server, a hub, a site's state or a trial."""
     if is_environment(folder) or os.path.basename(folder).startswith((COPIES_FOLDER, WORK_PREFIX)):
         return True
@@ -174,29 +176,12 @@ def _has(folder: str | Path, *names: str) -> bool:
     return any(os.path.lexists(os.path.join(folder, name)) for name in names)
 
 
-def _check_size(home: Path, entries: Sequence[Entry]) -> None:
-    files = Counter[str]()
-    sizes = Counter[str]()
-    for entry in entries:
-        parts = entry.name.split(os.sep)
-        top = "/".join(parts[: parts.count(os.pardir) + 1])
-        files[top] += 1
-        sizes[top] += entry.size
-    large = []
-    for counts, limit in ((files, MAX_FILES), (sizes, MAX_BYTES)):
-        total = counts.total()
-        for top, count in counts.most_common():
-            if total <= limit:
-                break
-            total -= count
-            large.append(top)
-    if large:
-        found = f"over {MAX_FILES:,} files" if files.total() > MAX_FILES else f"{sizes.total() // 10**6:,} MB"
-        names = list(dict.fromkeys(large))
-        if len(names) > 5:
-            names = list(dict.fromkeys(f"*{Path(name).suffix}" if Path(name).suffix else name for name in names))[:5]
+def _check_size(home: Path, searched: Sequence[Entry], copied: Sequence[Entry]) -> None:
+    size = sum(entry.size for entry in copied)
+    if len(searched) > MAX_FILES or size > MAX_BYTES:
+        found = f"{size // 10**6:,} MB of code" if size > MAX_BYTES else f"over {MAX_FILES:,} files"
+        ((largest, _),) = Counter(entry.name.partition(os.sep)[0] for entry in searched).most_common(1)
         raise TooLargeError(
-            f"each process gets a copy of {home}, which has {found}; the limits are {MAX_FILES:,} files and "
-            f"{MAX_BYTES // 10**6} MB. Move what the job does not need, or list what it only reads: "
-            f"inputs: {json.dumps(names, ensure_ascii=False)}"
+            f"each process gets a copy of the code in {home}, which has {found}; most files are in {largest}. "
+            "Move what the job does not need, and list what it reads in `inputs`"
         )

@@ -18,6 +18,7 @@ from typing import Final, Self
 from fedjob_protocol._user_code.copies import Copy, merge
 from fedjob_protocol._user_code.listing import COPIES_FOLDER, Entry, listing, matches, names_of
 from fedjob_protocol._user_code.old_runs import PARENT, WORK_PREFIX, collect_files
+from fedjob_protocol._user_code.shared_inputs import SHARED_FOLDER, share
 
 VARIABLE: Final = "FEDJOB_WORKSPACE"
 COPY_VARIABLE: Final = "FEDJOB_CLIENT_COPY"
@@ -37,8 +38,8 @@ class Workspace:
     """The paths and patterns of ``spec.inputs``."""
     data: Sequence[str] = ()
     """The paths of all data that the job declares."""
-    copies_data: bool = True
-    """False at a site, which keeps no second copy of its patients' data."""
+    is_bundle: bool = False
+    """True if all files of the home belong to the job, as those of a commit or of a pod."""
     root: str = ""
     """The folder of the copies."""
     place: str = ""
@@ -57,14 +58,18 @@ class Workspace:
         """List the copy of a process that reads ``data``; raise `TooLargeError`."""
         home = Path(self.home)
         code = self._code()
-        # With a data path of ".", the code is among the data.
-        linked = [name for name in self._names(data) if name not in (os.curdir, *code)]
-        only_read = self._names(matches(home, self.inputs))
-        inputs = sorted({*linked, *only_read})
-        own_data = [name for name in linked if self.copies_data and name not in only_read]
+        own = self._names(data)
+        inputs = self._names(matches(home, self.inputs))
+        own_data = [[name] for name in own if name not in (os.curdir, *code, *inputs)]
+        is_whole = self.is_bundle or not {os.curdir, *code}.isdisjoint(own)  # the code lies among the data
         run = Path(self.root).parent  # it may be the home itself
         of_run = [str(path) for name in ("aggregator*", "clients", "logs") for path in run.glob(name) if self.root]
-        return listing(home, code=code, inputs=inputs, own_data=own_data, left_out=self._names([*self.data, *of_run]))
+        left_out = self._names([*self.data, *of_run])
+        return listing(home, code=code, inputs=[inputs, *own_data], left_out=left_out, is_whole=is_whole)
+
+    def share_inputs(self, data: Sequence[str]) -> None:
+        """Copy the large inputs and data before the processes start, which would all do it at once; raise `OSError`."""
+        share(Path(self.home), Path(self.root, SHARED_FOLDER), self.entries(data))
 
     def enter(self, name: str, data: Sequence[str]) -> Copy:
         """Work in this process's copy from now on; raise `OSError`. A replacement finds it as it was left."""
@@ -137,6 +142,8 @@ def close_workspace(workspace: Workspace) -> None:
             if copy.folder.is_relative_to(folder):
                 with suppress(OSError):  # the process has left files
                     Path(folder).rmdir()
+    with suppress(FileNotFoundError):
+        shutil.rmtree(root / SHARED_FOLDER)
 
 
 @contextmanager
@@ -145,7 +152,7 @@ def temporary_copy(workspace: Workspace, name: str, data: Sequence[str]) -> Iter
     home = Path(workspace.home)
     is_other_disk = Path(tempfile.gettempdir()).stat().st_dev != home.stat().st_dev
     has_inputs = bool(workspace.inputs or data)
-    is_in_home = has_inputs and is_other_disk and os.access(home, os.W_OK)  # a hard link cannot cross disks
+    is_in_home = has_inputs and is_other_disk and os.access(home, os.W_OK)  # a clone cannot cross disks
     run = Path(tempfile.mkdtemp(prefix=WORK_PREFIX, dir=home if is_in_home else None)).resolve()
     import_path = list(sys.path)
     variables = ("PYTHONPATH", "PWD", COPY_VARIABLE)
@@ -173,15 +180,33 @@ def with_users_paths(text: str) -> str:
     return text.replace(folder, home)
 
 
-def missing_input(message: str) -> str | None:
-    """Return the path in a message that the user has, but this process's copy lacks."""
+def own_path(path: Path) -> Path:
+    """Return this process's copy of a file or folder of the user's, if it has one."""
     folder, home = json.loads(os.environ.get(COPY_VARIABLE, '["", ""]'))
-    for word in re.findall(r"""[^\s'"]*[/\\.][^\s'"]*\w""", message) if folder else ():
+    real = Path(os.path.realpath(path.parent), path.name)
+    if not folder or not path.is_absolute() or not real.is_relative_to(home):
+        return path
+    copied = folder / real.relative_to(home)
+    return copied if copied.exists() else path
+
+
+def missing_input(message: str) -> str | None:
+    """Return the path in a message, or its folder, that the user has, but this process's copy lacks."""
+    folder, home = json.loads(os.environ.get(COPY_VARIABLE, '["", ""]'))
+    words = re.findall(r"""(?<=['"])[^'"]+(?=['"])|[^\s'"]*[/\\.][^\s'"]*\w""", message) if folder else []
+    for word in (*words, *map(os.path.dirname, words)):
         with suppress(OSError, ValueError):
             name = os.path.relpath(Path(folder, word), folder)
             if os.path.exists(Path(home, name)) and not os.path.lexists(Path(folder, name)):
                 return Path(name).as_posix()
     return None
+
+
+def is_shared_input(path: object) -> bool:
+    """Return whether a path is one of the read-only links in this process's copy."""
+    with suppress(OSError):
+        return COPY_VARIABLE in os.environ and Path(str(path)).stat().st_nlink > 1
+    return False
 
 
 def _folders(import_path: str) -> list[str]:

@@ -46,7 +46,7 @@ def import_own_class(
     try:
         import_path = enter_code_folder(environment) if has_code(environment) else path
         if workspace := Workspace.read(environment):
-            import_path = workspace.in_copy(workspace.enter(name, workspace.data), path or "")
+            import_path = workspace.in_copy(workspace.enter(name, data=()), path or "")
         extend_path(import_path)
         import_class(reference)
     except (OSError, Refusal, ValueError) as error:

@@ -7,18 +7,25 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from functools import cache, partial
+from itertools import cycle, islice
 from pathlib import Path
+from typing import Final
 
+from fedjob_client._datasets.downloads import companions
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client.errors import ClientError, TrainerError
+from fedjob_client.errors import READ_ONLY_INPUT, ClientError, TrainerError
 from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._storage.object_urls import TEST_PATHS
+from fedjob_protocol._tables.summary import IMAGES
 from fedjob_protocol._user_code.copies import Copy, Turns
 from fedjob_protocol._user_code.listing import TooLargeError
 from fedjob_protocol._user_code.old_runs import WORK_PREFIX
 from fedjob_protocol._user_code.workspace import Workspace, open_workspace, temporary_copy
 from fedjob_protocol.config import ClientConfig, Role
+
+_LOOKS_IN_A_TURN: Final = 256
+"""The shared inputs that a host checks after a client's turn. All of them would take longer than many turns."""
 
 _log = logging.getLogger(__name__)
 
@@ -27,6 +34,8 @@ _log = logging.getLogger(__name__)
 class _Process:
     entered: tuple[Workspace, Copy] | None = None
     turns: Turns | None = None
+    shared: Iterator[tuple[str, list[int]]] | None = None
+    looks: int = 0
 
 
 @cache
@@ -56,7 +65,7 @@ def _pod_workspace(config: ClientConfig) -> Workspace | None:
     is_host = (config.hosts or 1) > 1 and "KUBERNETES_SERVICE_HOST" in os.environ
     if not is_host or not os.access(home, os.W_OK) or home not in (Path.cwd(), Path.cwd().parent):
         return None
-    workspace = Workspace(home=str(Path.cwd()))
+    workspace = Workspace(home=str(Path.cwd()), is_bundle=True)
     try:
         workspace.entries()
     except TooLargeError:  # the image has data there
@@ -68,7 +77,7 @@ def site_workspace(site: SitePolicy) -> Workspace:
     """Return the workspace of a job that runs the site's own code, which is the agent's working folder."""
     paths = [path for data in site.data.values() for path in (data.path, *map(dict(data).get, TEST_PATHS))]
     data = [path for path in paths if path and isinstance(path, str)]
-    return Workspace(home=str(Path.cwd()), inputs=site.inputs, data=data, copies_data=False)
+    return Workspace(home=str(Path.cwd()), inputs=site.inputs, data=data)
 
 
 @contextmanager
@@ -81,7 +90,11 @@ def trial_folder(*configs: ClientConfig, workspace: Workspace | None = None) -> 
     if workspace is None:
         assert first is not None
         workspace = Workspace(
-            home=str(Path.cwd()), import_path=first.trainer_path or "", inputs=first.inputs, data=first.job_data
+            home=str(Path.cwd()),
+            import_path=first.trainer_path or "",
+            inputs=first.inputs,
+            data=first.job_data,
+            is_bundle=first.has_whole_folder,
         )
     data = [path for config in configs for path in _data_of(config)] if configs else workspace.data
     with ExitStack() as stack:
@@ -98,8 +111,8 @@ def in_copy(config: ClientConfig) -> ClientConfig:
     if entered is None:
         return config
     data = config.data
-    if data.name in DATA_SETS:  # a table may name images beside it, which a copy has only within the home
-        outside = partial(_real_if_outside, entered[0].home)
+    if data.name in DATA_SETS:
+        outside = partial(_readers_path, entered[0].home, data.name)
         test_paths = {key: outside(path) for key in TEST_PATHS if isinstance(path := data.parameters.get(key), str)}
         changes = {"path": data.path and outside(data.path), "parameters": {**data.parameters, **test_paths}}
         data = data.model_copy(update=changes)
@@ -121,6 +134,21 @@ def switch_client(config: ClientConfig) -> None:
     with _moving():
         process.turns = process.turns or process.entered[1].begin_turns()
         process.turns.give(_name(config))
+
+
+def check_shared_inputs(config: ClientConfig) -> None:
+    """Raise `TrainerError` if a client has overwritten an input that others read, before its work counts."""
+    process = _process()
+    if process.entered is None:
+        return
+    copy = process.entered[1]
+    if process.shared is None:
+        versions = copy.shared_versions()
+        process.shared = cycle(versions)
+        process.looks = min(len(versions), _LOOKS_IN_A_TURN) if (config.hosts or 1) > 1 else len(versions)
+    for name, version in islice(process.shared, process.looks):
+        if copy.is_overwritten(name, version):
+            raise TrainerError(f"a client has written into its copy of {name}; {READ_ONLY_INPUT}")
 
 
 def own_files(config: ClientConfig) -> set[Path]:
@@ -147,13 +175,15 @@ def _moving() -> Iterator[None]:
         raise TrainerError(f"cannot keep the files of a process's clients apart: {error}; {remedy}") from None
 
 
-def _real_if_outside(home: str, path: str) -> str:
-    return os.path.normpath(Path(home, path)) if os.path.normpath(path).startswith(os.pardir) else path
+def _readers_path(home: str, data_set: str, path: str) -> str:
+    """Return the path from which a built-in data set is read. A table may name images beside it, which a copy lacks."""
+    needs_original = os.path.normpath(path).startswith(os.pardir) or (data_set == IMAGES and Path(path).is_file())
+    return os.path.normpath(Path(home, path)) if needs_original else path
 
 
 def _data_of(config: ClientConfig) -> list[str]:
     paths = [config.data.path, config.model_file, *map(config.data.parameters.get, TEST_PATHS)]
-    return [path for path in paths if path and isinstance(path, str)]
+    return [other for path in paths if path and isinstance(path, str) for other in (path, *companions(path))]
 
 
 def _process_name(config: ClientConfig) -> str:

@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from fedjob_client._files.folders import switch_client
+from fedjob_client._files.folders import check_shared_inputs, switch_client
 from fedjob_client._lifecycle.generators import current_states, set_states
 from fedjob_client._lifecycle.keeper import StateKeeper
 from fedjob_client._lifecycle.model_signature import MeaningTracker
@@ -228,7 +228,9 @@ class Loaded:
         try:
             self._begin(step, columns, preparation)
             with self.keeper.running():
-                return function(self)
+                result = function(self)
+                check_shared_inputs(self.config)
+                return result
         except Cancelled:
             raise
         except BaseException:

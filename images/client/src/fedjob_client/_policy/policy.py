@@ -270,8 +270,8 @@ class SitePolicy(Message):
     code: Literal["Never", "Ask"] = "Never"
     """In a federation: whether jobs may bring code, which a person has to approve."""
     inputs: tuple[str, ...] = ()
-    """In a federation: large files and folders that the site's own trainers only read, as paths or patterns. Each job
-    with such a trainer works in a copy of the agent's working folder, which gets links to these."""
+    """In a federation: files and folders that the site's own trainers read, as paths or patterns. Each job with such a
+    trainer works in a copy of the agent's working folder, which has only these, the Python files and its data."""
 
     is_complete: ClassVar[bool] = False
     """True if everything that is not listed is refused, also built-in models and data."""
