@@ -72,7 +72,7 @@ def test_a_trainer_may_come_from_a_requirement(cluster, tmp_path):
     ],
 )
 def test_an_import_in_any_sent_file_chooses_the_image_with_pytorch(cluster, tmp_path, line, has_torch):
-    code, _ = submitted(cluster, tmp_path, {"client.py": "", "nets/wide.py": line})
+    code, _ = submitted(cluster, tmp_path, {"client.py": "import nets.wide", "nets/wide.py": line})
     assert code.torch is has_torch
 
 
