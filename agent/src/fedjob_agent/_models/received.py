@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from fedjob_agent._approval.records import JobRecord, JobStore
+from fedjob_agent._hub.results import check_received
 from fedjob_agent._member.final_model import FINAL_CONFIG, FINAL_MODEL
 from fedjob_agent._models.workload import predict_of
 from fedjob_agent._state.folder import AgentFolder, read_record
@@ -99,6 +100,7 @@ def ended_job(folder: AgentFolder, job: str) -> Received:
     if analysis is None or folder.site not in analysis.sites or not file.is_file():
         remedy = f"give the id of a job for which `{folder.command('jobs')}` lists results"
         raise SettingsError(f"this site has no model of job {record.notice.name}; {remedy}")
+    check_received(file)
     if run == record.run:
         state = folder.state_dir / state_name(analysis.config)
     else:

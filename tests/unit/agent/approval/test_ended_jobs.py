@@ -13,7 +13,7 @@ from fedjob_agent._models.received import received_by_agent
 from fedjob_agent._running.jobs import SiteJobs
 from fedjob_agent._running.migration import migrate
 from fedjob_client._policy.mandate import state_name
-from fedjob_client.errors import RefusedError
+from fedjob_client.errors import DataError, RefusedError
 from fedjob_workloads._tables.strict.studies import FILE as HISTORY_FILE
 from tests.unit.agent.approval.hospital import COLUMNS, a_study, an_analysis
 from tests.unit.agent.test_results import Hub
@@ -138,6 +138,13 @@ async def test_an_earlier_model_keeps_its_personal_layers(site):
     site.announce(analysis)
     layers.write_bytes(b"second")
     assert (received_by_agent(site.folder, "risk").state / "client-0/5.safetensors").read_bytes() == b"first"
+
+
+async def test_a_model_that_has_changed_since_its_receipt_is_not_used(site):
+    await run(site, an_analysis(), b"first")
+    received_by_agent(site.folder, "risk").model_file.write_bytes(b"firsT")
+    with pytest.raises(DataError, match="is damaged"):
+        received_by_agent(site.folder, "risk")
 
 
 async def test_a_file_without_a_receipt_is_kept(site):
