@@ -109,7 +109,7 @@ async def test_a_task_is_trained_and_its_delta_uploaded(api, aggregator, number)
         "Content-Length": str(len(upload.body)),
         "Content-Type": "application/vnd.safetensors",
         "Fedjob-Token": SHOWN,
-        "Fedjob-Protocol": "2",
+        "Fedjob-Protocol": "3",
         "Fedjob-Job-Uid": "job-1",
         "Fedjob-Term": str(aggregator.term),
         "Fedjob-Attempt": "1",

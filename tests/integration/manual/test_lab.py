@@ -193,7 +193,7 @@ def test_dns_rebinding_reaches_no_program_of_the_lab(lab, method, path):
     for port in [lab[str(port)] for port in (*CLIENTS, AGGREGATOR)]:
         for host, refused in (("evil.example", True), (f"evil.example:{port}", True), (f"localhost:{port}", False)):
             connection = http.client.HTTPConnection("127.0.0.1", int(port), timeout=30)
-            connection.request(method, path, headers={"Host": host, "Fedjob-Protocol": "2"})
+            connection.request(method, path, headers={"Host": host, "Fedjob-Protocol": "3"})
             assert (connection.getresponse().status == 403) == refused
             connection.close()
 

@@ -9,7 +9,7 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 __version__ = "0.7.0"
 """Version of all packages, equal to the file VERSION. Metadata cannot tell it: several distributions hold this file."""
 
-PROTOCOL_VERSION: Final = 2
+PROTOCOL_VERSION: Final = 3
 """The version of all messages between programs. Raise it in each release that changes a message, a route or their use.
 
 Programs work together if their numbers are equal. Nothing else tells a peer's abilities.

@@ -18,7 +18,7 @@ LARGE = {"a": np.arange(700_000, dtype=np.float32)}
         ({}, 401, "bad-token"),
         ({"Fedjob-Token": "wrong"}, 401, "bad-token"),
         ({"Fedjob-Token": "secret", "Fedjob-Protocol": "99"}, 426, "unsupported-protocol"),
-        ({"Fedjob-Token": "secret", "Fedjob-Protocol": "2"}, 200, None),
+        ({"Fedjob-Token": "secret", "Fedjob-Protocol": "3"}, 200, None),
         ({"Fedjob-Token": "secret"}, 200, None),
     ],
 )
@@ -28,7 +28,7 @@ async def test_v1_requires_the_token_and_a_supported_protocol(tmp_path, headers,
             seen, answer, fields = await api.call(method, path, headers=headers)
             if code is not None:
                 assert (seen, answer["code"]) == (status, code)
-            assert fields["Fedjob-Protocol"] == "2"
+            assert fields["Fedjob-Protocol"] == "3"
         assert (await api.call("GET", "/v1/state", headers=headers))[0] == status
         assert (await api.call("GET", "/health"))[0] == 200
 
@@ -54,7 +54,7 @@ async def test_every_error_is_a_problem_response_with_a_code(api, method, path, 
     seen, problem, headers = await api.call(method, path)
     assert (seen, problem["status"], problem["code"]) == (status, status, code)
     assert headers["Content-Type"] == "application/problem+json"
-    assert headers["Fedjob-Protocol"] == "2"
+    assert headers["Fedjob-Protocol"] == "3"
 
 
 async def test_a_bug_is_a_problem_without_its_traceback(api, monkeypatch, caplog):

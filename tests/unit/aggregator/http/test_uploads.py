@@ -43,7 +43,7 @@ async def test_an_upload_with_invalid_headers_is_rejected_with_its_code(api, cha
     await open_round(api, participants=participants, clientsPerRound=2)
     status, problem, headers = await api.upload(1, 0, **changes)
     assert (problem["code"], status) == (code, problem["status"])
-    assert headers["Fedjob-Protocol"] == "2"
+    assert headers["Fedjob-Protocol"] == "3"
     view = await api.get("/v1/rounds/1")
     assert [item["client"] for item in view["failed"]] == [0] * fails
     if code != "bad-request":

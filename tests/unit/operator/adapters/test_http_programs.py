@@ -326,7 +326,7 @@ async def test_a_program_with_another_protocol_is_refused_with_both_versions(sta
     body = STATE.model_dump_json(by_alias=True).encode()  # it may mean something else
     error = await failure_of(answering(status, body, "Fedjob-Protocol: 1", "Fedjob-Version: 0.4.0"))
     assert error.code == ErrorCode.UNSUPPORTED_PROTOCOL
-    assert f"fedjob 0.4.0 (protocol 1) cannot work with fedjob {__version__} (protocol 2); upgrade" in str(error)
+    assert f"fedjob 0.4.0 (protocol 1) cannot work with fedjob {__version__} (protocol 3); upgrade" in str(error)
 
 
 # Through the API server

@@ -138,11 +138,16 @@ def _is_sealed(status: FederatedJobStatus) -> bool:
     return bool(stored and current and stored.round == current.number and (stored.seal or stored.others))
 
 
+def _has_protocol_1(job: FederatedJob) -> bool:
+    """Return whether a job may lack what later ones all have: TLS, and a volume for each client's state."""
+    return job.status.images is not None and job.status.images.protocol == 1
+
+
 def _may_lose_state(job: FederatedJob) -> bool:
     """Return whether a pod may have the only copy of a client's state. Suspending the job loses that copy."""
     spec = job.spec
     status = job.status
-    if spec.suspend or not has_opened_round_1(status):
+    if spec.suspend or not has_opened_round_1(status) or not _has_protocol_1(job):
         return False
     if any(warning.reason in _STATE_IN_POD for warning in status.warnings or ()):
         return True
@@ -157,7 +162,7 @@ def _has_plain_members(job: FederatedJob) -> bool:
     """Return whether clients outside a federation reach the aggregator without TLS, which its new pod demands."""
     privacy = job.spec.privacy
     has_tls = privacy is not None and (privacy.tls or privacy.hides_clients)
-    return has_external(job) and not federation_of(job.spec) and not has_tls
+    return _has_protocol_1(job) and has_external(job) and not federation_of(job.spec) and not has_tls
 
 
 def _would_change_device(job: FederatedJob) -> bool:

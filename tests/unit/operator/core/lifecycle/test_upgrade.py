@@ -131,6 +131,19 @@ def test_external_clients_without_tls_are_named_before_the_upgrade():
     assert step_before_upgrade(old(clientGroups=groups, privacy={"tls": True}).build()) is None
 
 
+@pytest.mark.parametrize(
+    "job",
+    [
+        old(1, OWN_CODE),
+        old(group=OWN_CODE, **NOISE),
+        old(clientGroups=[{"name": "far", "external": {"minClients": 3}}]),
+    ],
+)
+def test_a_job_of_protocol_2_has_claims_and_tls_and_needs_no_step(job):
+    assert step_before_upgrade(job.build()) is not None
+    assert step_before_upgrade(job.with_status(images=OLD.model_copy(update={"protocol": 2})).build()) is None
+
+
 WITH_CUDA = replace(CLUSTER, jobs=JobSettings.model_validate({"gpu": {"image": "cuda:1"}}))
 OLD_IMAGES = pytest.mark.parametrize(
     "images", [OLD, OLD.model_copy(update={"client_gpu": "cuda:0"})], ids=["plain", "jobs.gpu.enabled"]
