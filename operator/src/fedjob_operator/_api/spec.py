@@ -410,7 +410,8 @@ class CodeSpec(Message):
     `pyproject.toml[train]`. Pods add them to their image, in the versions of `status.code.lock`. Default: none."""
     include: tuple[CodePath, ...] | None = Field(default=None, max_length=100, exclude_if=is_absent)
     """Further files for the sites of a federation, as glob patterns or folders, such as `config/*.yaml`. Sites get only
-    Python files and the requirements otherwise. A file that looks like a secret needs its exact path. Default: none."""
+    the trainer, the modules that it imports and the requirements otherwise. A file that looks like a secret needs its
+    exact path. Default: none."""
     config_map: ObjectName | None = Field(default=None, exclude_if=is_absent)
     """ConfigMap with the files as an archive, under the key `code.tar.gz`; set by `fedjob submit`. Default: none."""
     digest: Digest | None = Field(default=None, exclude_if=is_absent)
@@ -515,9 +516,9 @@ class FederatedJobSpec(Message):
     inputs: Annotated[tuple[Annotated[str, Field(min_length=1, max_length=1024)], ...], Field(max_length=64)] | None = (
         Field(default=None, exclude_if=is_absent)
     )
-    """Large files and folders that your code only reads, as paths or patterns from the manifest's folder. In a local
-    job, each process works in a copy of that folder, which gets links to these. On a cluster it has no effect and sends
-    nothing: a pod finds such files in its image or on a volume. Default: none."""
+    """Files and folders that your code reads, as paths or patterns from the manifest's folder. In a local job, each
+    process works in a copy of that folder, which has only these, the Python files and its data. On a cluster it has no
+    effect and sends nothing: a pod finds such files in its code, in its image or on a volume. Default: none."""
     object_store: ObjectStore | None = None
     """Credentials for object stores. Default: the pod's credentials, such as its workload identity."""
     results: Results | None = Field(default=None, exclude_if=is_absent)
