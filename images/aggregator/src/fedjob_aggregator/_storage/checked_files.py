@@ -5,6 +5,8 @@ checksum of each *page*. They stay in memory: 8 bytes for 64 KiB.
 """
 
 import io
+import math
+import os
 from array import array
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, NoReturn
@@ -46,27 +48,32 @@ class CheckedFile(io.BufferedReader):
         super().__init__(file)
         self._pages = pages
         self._refuse = refuse
+        if (size := os.fstat(file.fileno()).st_size) != pages.total_bytes:
+            self.close()
+            refuse(f"{file.name} has {size} bytes, but {pages.total_bytes} were committed")
 
     @override
     def read(self, size: int | None = -1) -> bytes:
-        return bytes(self._checked(self._pages.total_bytes if size is None or size < 0 else size))
+        begin = self.tell()
+        data = super().read(size)
+        self._check(begin, memoryview(data))
+        return data
 
     @override
     def readinto(self, buffer: Any) -> int:
-        data = self._checked(len(buffer))
-        buffer[: len(data)] = data
-        return len(data)
-
-    def _checked(self, count: int) -> memoryview:
-        """Read the pages around the next bytes, and return those bytes."""
         begin = self.tell()
-        end = min(begin + count, self._pages.total_bytes)
-        starts = range(begin - begin % PAGE_BYTES, end, PAGE_BYTES)
-        self.seek(starts.start)
-        data = memoryview(super().read(len(starts) * PAGE_BYTES))
-        for start in starts:
-            page = data[start - starts.start :][:PAGE_BYTES]
-            if xxhash.xxh3_64_intdigest(page) != self._pages.checksums[start // PAGE_BYTES]:
-                self._refuse(f"{self.name} is damaged: the bytes from {start} on differ from the committed ones")
+        count = super().readinto(buffer)
+        self._check(begin, memoryview(buffer)[:count])
+        return count
+
+    def _check(self, begin: int, data: memoryview) -> None:
+        """Verify the bytes that were just read, with the rest of their first and last page."""
+        end = begin + len(data)
+        after = super().read(-end % PAGE_BYTES)
+        self.seek(begin - begin % PAGE_BYTES)
+        before = super().read(begin % PAGE_BYTES)
         self.seek(end)
-        return data[begin - starts.start : end - starts.start]
+        found = Pages()
+        list(found.taken_from([memoryview(before), data, memoryview(after)]))
+        if found.checksums != self._pages.checksums[begin // PAGE_BYTES : math.ceil(end / PAGE_BYTES)]:
+            self._refuse(f"{self.name} is damaged: a page with its bytes {begin} to {end} has another checksum")
