@@ -512,6 +512,11 @@ class Reason(StrEnum):
         "The sites of a project have found that the analysis breaks one of its rules, such as that on small groups.",
         "Change the analysis as the message says, or ask the sites' stewards for an exception.",
     )
+    TRIAL_PASSED = (
+        "TrialPassed",
+        "The job only asked a project's sites for their verdict on a listed analysis, and they would accept it.",
+        "Run the analysis with `fit`.",
+    )
     CANCELLED = (
         "Cancelled",
         "The researcher or the coordinator has cancelled an analysis of a project.",

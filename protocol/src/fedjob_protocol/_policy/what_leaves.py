@@ -240,7 +240,8 @@ _SCREENING: Final = OutputGroup[JobAtSite](
             name="the groups of the analysis",
             content=(
                 "The client sends masked counts of patients, and masked flags: whether a group is too small without "
-                "your site, is empty, or varies, and whether one of your own rules or earlier jobs objects."
+                "your site, is empty, or varies, whether a model's column has missing values, and whether one of your "
+                "own rules or earlier jobs objects. A trial of a listed analysis sends the same, and nothing after it."
             ),
             limits="Counts stop at what the limits need. The hub and the sites read the totals, also after a refusal.",
             lines=_screening_counts,
@@ -248,9 +249,10 @@ _SCREENING: Final = OutputGroup[JobAtSite](
         Output(
             name="the cohort",
             content=(
-                "The client sends the masked numbers of rows that were offered, eligible, complete or left out "
-                "after a withdrawal, and masked rounded quartiles by which the sites are compared. The rows that lack "
-                "a required value are also counted by column. With one or two sites, the numbers leave without masks."
+                "The client sends the masked numbers of rows that were offered, eligible, complete, or left out for "
+                "few gaps or after a withdrawal, and masked rounded quartiles by which the sites are compared. The "
+                "rows that lack a column of `complete` are also counted by column. With one or two sites, the numbers "
+                "leave without masks."
             ),
             limits="They leave only after the analysis is accepted.",
             lines=_sample_counts,
