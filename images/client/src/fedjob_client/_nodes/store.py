@@ -16,6 +16,7 @@ def open_store(listening: int) -> Any:
         raise SettingsError(f"torchrunProcesses needs PyTorch 2.1 or later, but the script has {torch.__version__}")
     server = socket.socket(fileno=listening)
     host, port, *_ = server.getsockname()
-    return torch.distributed.TCPStore(
-        host, port, is_master=True, wait_for_workers=False, multi_tenant=True, master_listen_fd=server.detach()
-    )
+    options = {"is_master": True, "wait_for_workers": False, "multi_tenant": True}
+    if "2.4" <= torch.__version__ < "2.8":  # it compares as a version; their default backend takes no socket
+        options["use_libuv"] = False
+    return torch.distributed.TCPStore(host, port, master_listen_fd=server.detach(), **options)

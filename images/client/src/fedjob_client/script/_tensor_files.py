@@ -19,7 +19,8 @@ from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client._lifecycle.state_files import REMEDY, write_error
 from fedjob_client._reproducibility.library_seeds import _instances
 from fedjob_client._shards import is_dtensor, shard_of
-from fedjob_client.errors import TensorsLostError, _MisuseError
+from fedjob_client.errors import TensorsLostError, _MisuseError, one_line
+from fedjob_client.script._tensor_formats import load_tensors
 from fedjob_protocol._storage.durable import replacing, sync_folder
 
 SMALLEST_BYTES: Final = 4 << 10
@@ -154,15 +155,16 @@ class TensorFiles:
         file = self._find(digest)
         if file is None:
             raise TensorsLostError(f"a node lacks its part of the script's state; restore its volume, or {REMEDY}")
-        damaged = TensorsLostError(f"a node's part of the script's state is damaged; restore its volume, or {REMEDY}")
         try:
-            tensors: list[Any] = torch.load(file, map_location="cpu", weights_only=True)
+            tensors = load_tensors(file)
+            found = _digest(tensors)
         except MemoryError:
             raise
         except Exception as error:
-            raise damaged from error
-        if _digest(tensors) != digest:
-            raise damaged
+            problem = f"PyTorch {torch.__version__} cannot read a node's part of the script's state ({one_line(error)})"
+            raise TensorsLostError(f"{problem}; resume once that is corrected, or {REMEDY}") from error
+        if found != digest:
+            raise TensorsLostError(f"a node's part of the script's state is damaged; restore its volume, or {REMEDY}")
         return tensors
 
     def _find(self, digest: str) -> Path | None:
@@ -178,8 +180,7 @@ class TensorFiles:
             fcntl.flock(held, fcntl.LOCK_EX)
             if not file.exists():
                 with replacing(file) as stream:
-                    # The zip format would compute a second, slower checksum.
-                    torch.save([_compact(tensor) for tensor in tensors], stream, _use_new_zipfile_serialization=False)
+                    torch.save([_compact(tensor) for tensor in tensors], stream)
             lock.unlink(missing_ok=True)
 
 
