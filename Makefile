@@ -5,6 +5,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 ADAPTERS := .venv-adapters
 LOWEST := .cache/lowest
+NEWEST_TORCH := .cache/newest-torch
 OLDEST_SCRIPT := .cache/oldest-script
 # Tests also wait for their processes, so two cores keep three workers busy.
 WORKERS ?= $(if $(filter 1 2,$(shell getconf _NPROCESSORS_ONLN)),3,4)
@@ -27,6 +28,7 @@ TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,scripts script_alone script
   $(addprefix tests/adapters/test_released.py::,test_trainers_continue_with_their_stored_optimizers test_a_script_continues_with_its_stored_optimizer_and_schedule)
 # These need libraries that the environment of test-lowest lacks.
 FRAMEWORK_TESTS := $(patsubst %,tests/adapters/test_%.py,bases_at_members federate_lightning federate_transformers script_shards progress monai)
+RANK_TESTS := tests/adapters/test_rank_restarts.py
 REAL_PROJECT := tests/integration/federation/test_project_jobs.py::test_an_analysis_equals_that_of_the_files_and_the_sites_know_who_asked
 REFUSAL_TESTS := tests/unit/agent tests/unit/client/policy tests/integration/agent/test_running.py \
   $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) $(REAL_PROJECT) \
@@ -160,7 +162,7 @@ test: $(VENV)/.dev ## Needs nothing: the unit tests and a few real jobs
 	$(PYTEST) -m "not (slow or costly or public)" $(REAL_JOBS) tests/unit $(ARGS)
 
 test-processes: test-integration test-slow test-local-faults ## Needs loopback and the git history: real programs, killed ones, and the data of releases
-test-torch: test-adapters test-device ## Needs 5 GB and g++: PyTorch, Flower and an emulated GPU
+test-torch: test-adapters test-device test-ranks ## Needs 15 GB and g++: PyTorch, Flower, an emulated GPU, and ranks on the oldest and the newest PyTorch
 test-references: test-r test-accountant test-public ## Needs micromamba and the public data: comparisons with R, dp-accounting and OpenDP
 test-services: test-stores test-postgres test-manual ## Needs micromamba, npm and Chromium: an object store, PostgreSQL, and the manual in a browser
 test-packages: test-install test-lowest test-compile test-wine ## Needs a package index, uv and Wine: wheels, the lowest versions, CUDA's compilers, Windows' Python
@@ -181,7 +183,7 @@ soak: $(VENV)/.dev ## Kill and stop processes of ten jobs for half an hour (ARGS
 	$(BIN)/python -m tests.faults.soak $(ARGS)
 
 # The parts of the suites.
-.PHONY: test-integration test-simulator test-slow test-local-faults test-adapters test-device test-r test-accountant test-public test-stores test-postgres test-manual test-install test-lowest test-compile test-wine test-operator test-chart test-platforms test-api-faults e2e e2e-faults
+.PHONY: test-integration test-simulator test-slow test-local-faults test-adapters test-device test-ranks test-r test-accountant test-public test-stores test-postgres test-manual test-install test-lowest test-compile test-wine test-operator test-chart test-platforms test-api-faults e2e e2e-faults
 test-integration: $(VENV)/.dev test-simulator
 	$(PYTEST) -m "costly and not (slow or public)" tests/unit $(ARGS)
 	$(PYTEST) -m "not (slow or public)" $(REAL_JOBS:%=--deselect %) $(PROCESS_TESTS) $(ARGS)
@@ -201,6 +203,10 @@ test-adapters: $(ADAPTERS)/.dev
 
 test-device: $(ADAPTERS)/.dev
 	FEDJOB_TEST_DEVICE=emulated $(ADAPTERS)/bin/python -m pytest $(TWO_WORKERS) $(QUICK) tests/device $(ARGS)
+
+test-ranks: $(LOWEST)/.dev $(NEWEST_TORCH)/.dev
+	PYTHONPATH=$(CURDIR)/tests/support/sharding_on_cpus $(LOWEST)/bin/python -m pytest $(TWO_WORKERS) $(QUICK) $(RANK_TESTS) $(ARGS)
+	$(NEWEST_TORCH)/bin/python -m pytest $(TWO_WORKERS) $(QUICK) $(RANK_TESTS) $(ARGS)
 
 test-r: $(VENV)/.dev $(RSCRIPT)
 	RSCRIPT="$(abspath $(RSCRIPT))" $(BIN)/python -m pytest $(BY_FILE) tests/r $(ARGS)
@@ -352,6 +358,12 @@ $(LOWEST)/.dev: requirements/lowest.txt $(PROJECTS)
 	$(CREATE) $(LOWEST)
 	$(call INSTALL,$(LOWEST)) --no-compile --require-hashes -r requirements/lowest.txt
 	$(call INSTALL,$(LOWEST)) --no-build-isolation $(DISTRIBUTIONS:%=-e ./%)
+	@touch $@
+
+$(NEWEST_TORCH)/.dev: requirements/newest-torch.txt $(PROJECTS)
+	$(CREATE) $(NEWEST_TORCH)
+	$(call INSTALL,$(NEWEST_TORCH)) --no-compile --require-hashes -r requirements/newest-torch.txt
+	$(call INSTALL,$(NEWEST_TORCH)) --no-build-isolation $(DISTRIBUTIONS:%=-e ./%)
 	@touch $@
 
 $(OLDEST_SCRIPT)/.installed: requirements/oldest-script.txt | $(LOWEST)/.dev

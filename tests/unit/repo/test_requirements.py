@@ -22,7 +22,7 @@ REFERENCES = "requirements/references.txt"
 DOCS = "requirements/docs.txt"
 LOWEST = "requirements/lowest.txt"
 PROJECTS = [".", *DISTRIBUTIONS]
-FILES = [RUN, DEV, ADAPTERS, PLUGIN, REFERENCES, DOCS, LOWEST]
+FILES = [RUN, DEV, ADAPTERS, PLUGIN, REFERENCES, DOCS, LOWEST, "requirements/newest-torch.txt"]
 PIN = re.compile(r"^([a-z0-9][a-z0-9.-]*)==([^ ;:/\\]+)( ;[^:/\\]+)?( \\)?$")
 HASH = re.compile(r"^    --hash=sha256:[0-9a-f]{64}( \\)?$")
 
