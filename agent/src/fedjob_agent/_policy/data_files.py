@@ -53,7 +53,20 @@ def data_version(policy: SitePolicy, name: str) -> str:
     for path in paths_of(entry):
         if _is_local(path):
             versions += map(file_version, islice(_contents(Path(path)), MAX_WATCHED))
+            versions += _log_version(path) if query else ()
     return digest_of("files", versions)
+
+
+def _log_version(database: str) -> tuple[int, ...]:
+    """Return a value that changes with an SQLite file's write-ahead log, which alone has the newest commits.
+
+    A mere reader creates an empty log, and as root it sets the log's owner. Neither counts as a change.
+    """
+    try:
+        status = Path(f"{os.path.realpath(database)}-wal").stat()
+    except OSError:
+        return ()
+    return (status.st_size, status.st_mtime_ns) if status.st_size else ()
 
 
 def _contents(path: Path) -> Iterator[Path]:

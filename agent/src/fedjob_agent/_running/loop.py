@@ -48,7 +48,7 @@ from fedjob_agent._running.status_texts import AgentView, StatusTexts
 from fedjob_agent._state.declared import Decisions, decisions_file, has_consent, read_decisions
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_agent._state.outage import note_contact
-from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._policy.policy import SitePolicy, query_of
 from fedjob_client.errors import ClientError
 from fedjob_protocol._codes.errors import ErrorCode, backoff_seconds, shortened
 from fedjob_protocol._codes.routes import __version__
@@ -522,12 +522,14 @@ async def _is_outdated(snapshot: OfferSnapshot, policy: SitePolicy) -> bool:
     if snapshot.policy != policy:
         return True
     versions = await asyncio.to_thread(data_versions, policy)
+    is_expired = time.monotonic() >= snapshot.expires_at
     if versions == snapshot.versions:
-        return time.monotonic() >= snapshot.expires_at
+        return is_expired
     await asyncio.sleep(DATA_SECONDS)
     later = await asyncio.to_thread(data_versions, policy)
     changed = [name for name, version in versions.items() if version != snapshot.versions[name]]
-    return any(later[name] == versions[name] for name in changed)
+    # A busy database never rests, but a query reads a consistent state of it.
+    return any(later[name] == versions[name] or (is_expired and query_of(policy.data[name])) for name in changed)
 
 
 async def publish_offer(link: HubLink, offer: SiteOffer) -> None:
