@@ -133,7 +133,8 @@ class PartitionConfig(Partition):
 class DataOverride(Message):
     """Data of one client group or of the evaluation.
 
-    Without `name`, the fields given here replace those of `spec.data`; with `name`, `spec.data` is ignored.
+    Without `name`, the fields given here replace those of `spec.data`, and `parameters` are merged; with `name`,
+    `spec.data` is ignored.
     """
 
     name: Identifier | None = None
@@ -148,9 +149,7 @@ class DataOverride(Message):
     """Partition of the data among the clients. Required if several clients read the same data. Default: each client
     trains on all its data."""
     parameters: FreeForm | None = None
-    """Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset `table`, and for
-    `images` and `texts` with a built-in model, give only the parameters that differ. Default:
-    `spec.data.parameters`."""
+    """Parameters of the dataset, as far as they differ from `spec.data.parameters`. Default: none."""
     max_train_samples: Amount | None = None
     """Maximum number of training examples, before partitioning. Default: all."""
     max_test_samples: Amount | None = None

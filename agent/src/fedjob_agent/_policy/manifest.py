@@ -23,7 +23,7 @@ from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._codes.validation_errors import first_error
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._kubernetes.pods.needs import Needs
-from fedjob_protocol._messages.group_data import effective_data, united_parameters
+from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._policy.script_commands import processes_per_node, several_nodes
 from fedjob_protocol._privacy.accountant import MAX_TRAININGS
 from fedjob_protocol._privacy.group_training import GroupAmount, if_unequal
@@ -34,7 +34,6 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol._storage.yaml_files import YamlError, read_manifest
-from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySettings
 from fedjob_protocol.config import (
     ClientConfig,
@@ -260,10 +259,6 @@ def _unequal_amounts(spec: _Spec) -> tuple[GroupAmount, ...] | None:
 def _config(spec: _Spec, group: _Group) -> ClientConfig:
     """Return the configuration of a group's first client, with placeholders for the names."""
     data = dict(effective_data(spec.data, group.data)) | {"claim_name": None}  # a client gets only a path
-    # With a built-in model on a table, images or texts, a group's parameters add to the job's; else they replace them.
-    merges_parameters = group.trainer is None and data["name"] in (TABLE, model_traits(spec.model.name).data_set)
-    if merges_parameters and group.data is not None:
-        data["parameters"] = united_parameters(spec.data, group.data)
     if partition := data["partition"]:
         data["partition"] = {**partition.model_dump(exclude_none=True), "index": 0, "count": 1}
     training = _training_of(spec, group)

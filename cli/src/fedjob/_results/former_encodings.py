@@ -6,10 +6,11 @@ from typing import Any
 
 from fedjob._results.models import manifest_folder
 from fedjob_operator._api.accepted_spec import spec_record
+from fedjob_operator._api.migration import with_replaced_parameters
 from fedjob_operator._api.resolve import is_surveyed
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_protocol._messages.group_data import effective_data, united_parameters
+from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._storage.former_encoding import former_encoding
 from fedjob_protocol._tables.csv_columns import CSV
 from fedjob_protocol._tables.summary import SURVEYED
@@ -38,12 +39,12 @@ def spec_with_encodings(spec: FederatedJobSpec, home: Path) -> FederatedJobSpec:
     def migrated(override: DataOverride | None, group: ClientGroup) -> DataOverride | None:
         if override is None:
             return None
-        own = effective_data(spec.data, override)
         is_united = is_surveyed(spec, group)  # then an override has only the parameters that differ
-        before = united_parameters(spec.data, override) if is_united else own.parameters
-        inherited = united_parameters(data, override) if is_united else effective_data(data, override).parameters
-        encoding = before.get("encoding") or _needed(own, before, home)
-        if encoding == inherited.get("encoding"):
+        replacing = None if is_united else override
+        own = with_replaced_parameters(effective_data(spec.data, override), replacing)
+        inherited = with_replaced_parameters(effective_data(data, override), replacing)
+        encoding = own.parameters.get("encoding") or _needed(own, own.parameters, home)
+        if encoding == inherited.parameters.get("encoding"):
             return override
         stated = (override.parameters or {}) if is_united else own.parameters
         return override.model_copy(update={"parameters": {**stated, "encoding": encoding}})

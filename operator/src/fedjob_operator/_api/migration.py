@@ -1,7 +1,7 @@
-"""Let a job that a release up to 0.5 has accepted keep the values that it began with.
+"""Let a job that an earlier release has accepted keep the values that it began with.
 
 Its stored spec has all of them. But its manifest, and the resource on a cluster, may leave out a field whose default
-has changed since. Such a job has no ``status.acceptedBy``.
+has changed since. A job of a release up to 0.5 has no ``status.acceptedBy``.
 """
 
 from copy import deepcopy
@@ -10,7 +10,9 @@ from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods, scripts_of, traits
 from fedjob_operator._api.spec import FederatedJobSpec, built_in_model_name
+from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import Document, as_object, dump
+from fedjob_protocol.config import DataOverride, DataSpec
 from fedjob_protocol.training import Optimizer
 
 _FORMER_DEFAULTS: Final[Document] = {
@@ -56,6 +58,18 @@ def as_begun(spec: FederatedJobSpec, stored: FederatedJobSpec) -> FederatedJobSp
             if former is None:
                 del section[name]
     return FederatedJobSpec.model_validate(document)
+
+
+def replaces_parameters(status: FederatedJobStatus) -> bool:
+    """Return whether a release up to 0.6 has begun a job. Those merged an override's parameters only for tables."""
+    return bool(status.layout or status.volume) and status.accepted_by in (None, "0.6.0")
+
+
+def with_replaced_parameters(data: DataSpec, override: DataOverride | None) -> DataSpec:
+    """Return a client's data as such a release has read them, and as sites have approved them."""
+    if override is None or override.parameters is None:
+        return data
+    return data.model_copy(update={"parameters": override.parameters})
 
 
 def _default(spec: Document, path: str) -> object:

@@ -6,6 +6,7 @@ starts. A member, which its site starts, gets it in a request after it has regis
 
 from fedjob_operator._api.code import has_whole_folder, local_inputs
 from fedjob_operator._api.data_claims import as_mounted
+from fedjob_operator._api.migration import replaces_parameters, with_replaced_parameters
 from fedjob_operator._api.resolve import (
     built_in_parameter,
     client_privacy,
@@ -36,7 +37,7 @@ from fedjob_operator._core.state.clients import (
 )
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.tasks import training_config
-from fedjob_protocol._messages.group_data import effective_data, united_parameters
+from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._policy.script_commands import several_nodes
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._records.local_baseline import BaselineConfig
@@ -90,6 +91,8 @@ def client_config(
     data = effective_data(spec.data, override)
     if is_surveyed(spec, group):  # it reads a table, images or texts
         data = _table_data(spec, data, override)
+    elif replaces_parameters(job.status):
+        data = with_replaced_parameters(data, override)
     data = as_mounted(data)
     partition = None
     if not is_evaluator and data.partition is not None:
@@ -189,10 +192,10 @@ def _baseline(spec: FederatedJobSpec) -> BaselineConfig | None:
 
 
 def _table_data(spec: FederatedJobSpec, data: DataSpec, override: DataOverride | None) -> DataSpec:
-    """Add the job's parameters to those of a site. All rows of a file that only the evaluator has are held out."""
+    """Hold out all rows of a file that only the evaluator has."""
     if override is None:
         return data
-    parameters = united_parameters(spec.data, override)
+    parameters = dict(data.parameters)
     of_clients = (_location(effective_data(spec.data, group.data)) for group in spec.client_groups)
     if (data.path or data.claim_name) and _location(data) not in of_clients:
         parameters["testPath"] = (override.parameters or {}).get("testPath", data.path or ".")

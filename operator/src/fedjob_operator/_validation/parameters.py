@@ -5,8 +5,9 @@ validates them against the built-in's pydantic class before it accepts a job, an
 drafts a manifest. A custom trainer may give names its own meaning, so its group is not checked.
 """
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 from pydantic import BaseModel, ValidationError
 
@@ -16,16 +17,13 @@ from fedjob_operator._api.spec import FederatedJobSpec, LearningRateSchedule, bu
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.workload import rules_of
 from fedjob_operator._validation.training import torch_problems
+from fedjob_protocol._messages.group_data import united_parameters
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
-from fedjob_protocol._tables.csv_columns import CSV
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_protocol.config import DataOverride
 
 Known: TypeAlias = Mapping[str, type[BaseModel]]
 """The pydantic class of the parameters of each built-in model, data set or the like, by its name."""
-
-_FILE_FORMAT: Final = frozenset({"header", "delimiter", "decimal", "encoding", "sheet"})
-"""The parameters of ``csv`` that say how a file is written, and not what a job learns from it."""
 
 
 def parameter_problems(path: str, given: Mapping[str, object], kind: type[BaseModel]) -> Iterator[Problem]:
@@ -84,8 +82,7 @@ def builtin_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         yield from problems
     elif built_in_model_name(spec) is not None:
         yield from _name_or_parameter_problems("spec.model", spec.model.name, spec.model.parameters, MODELS)
-    yield from _data_problems(spec)
-    yield from _dropped_parameter_problems(spec)
+    yield from dict.fromkeys(_data_problems(spec))  # several overrides may inherit one fault
     yield from rules.data_set_problems(spec)
     yield from torch_problems(spec)
 
@@ -106,27 +103,12 @@ def _data_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     for path, override in overrides.items():
         if override.name is not None:
             yield from _name_or_parameter_problems(path, override.name, override.parameters or {}, DATA_SETS)
-        elif override.parameters is not None and spec.data is not None:  # other parameters for the shared data set
-            schema = DATA_SETS.get(spec.data.name)
-            if schema is not None:
-                yield from parameter_problems(f"{path}.parameters", override.parameters, schema)
-
-
-def _dropped_parameter_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Refuse an override of ``csv`` that only describes its file, and so drops the label or scale of the job."""
-    if spec.data is None or spec.data.name != CSV:
-        return
-    dropped = ", ".join(name for name in spec.data.parameters if name not in _FILE_FORMAT)
-    if not dropped:
-        return
-    overrides = {f"spec.clientGroups[{index}].data": group.data for index, group in enumerate(spec.client_groups)}
-    overrides["spec.evaluation.data"] = spec.evaluation.data
-    for path, override in overrides.items():
-        if override is None or override.name is not None or not override.parameters:
-            continue
-        if _FILE_FORMAT.issuperset(override.parameters):
-            cause = f"replace all of spec.data.parameters, so this file would be read without {dropped}"
-            yield Problem(f"{path}.parameters", f"{cause}; repeat the job's parameters here")
+        elif override.parameters is not None and spec.data is not None and spec.data.name in DATA_SETS:
+            inherited = spec.data.parameters.keys() - override.parameters.keys()
+            for problem in parameter_problems("", united_parameters(spec.data, override), DATA_SETS[spec.data.name]):
+                name = re.split(r"[.[]", problem.path.removeprefix("."))[0]
+                section = "spec.data" if name in inherited else path
+                yield Problem(f"{section}.parameters{problem.path}", problem.message)
 
 
 def _shared_data_problems(spec: FederatedJobSpec, overrides: Sequence[DataOverride]) -> Iterator[Problem]:

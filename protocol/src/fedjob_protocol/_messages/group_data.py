@@ -21,11 +21,11 @@ def effective_data(data: DataSpec | None, override: DataOverride | None) -> Data
     overridden = {name: value for name, value in stated.items() if value is not None}
     if override.name is not None or data is None:
         return DataSpec(**{"name": _UNNAMED, **overridden})
-    return data.model_copy(update=overridden)
+    return data.model_copy(update=overridden | {"parameters": united_parameters(data, override)})
 
 
 def united_parameters(data: DataSpec | None, override: DataOverride) -> dict[str, Any]:
-    """Return the parameters of a table, for which an override names only those that differ."""
+    """Return the parameters of a data set, of which an override names only those that differ."""
     shared = data.parameters if data and override.name is None else {}
     overridden = override.parameters or {}
     united = {**shared, **overridden}

@@ -101,7 +101,7 @@ def test_wrong_parameters_are_named_with_their_path(fields, line):
 def test_parameters_that_no_client_reads_may_be_anything():
     wrong = {"model": {"name": "mlp", "parameters": {"x": 1}}, "data": {"name": "digits", "parameters": {"x": 1}}}
     assert problems(**wrong, clientGroups=[OWN]) == []
-    replaced = a_group(parameters={})
+    replaced = a_group(name="digits")
     by_clients = {"modes": ["Clients"]}
     given = {"name": "digits", "parameters": {"x": 1}}
     assert problems(data=given, clientGroups=[replaced], evaluation=by_clients) == []
