@@ -338,6 +338,8 @@ class Notice(StrEnum):
     """Rounding loses a real part of its update."""
     CHANNEL_LOST = "ChannelLost"
     """Rounding distorts a whole channel of its algorithm."""
+    ENTRY_LOST = "EntryLost"
+    """Rounding loses the change of one of its model's few constants."""
     ZERO_UPDATE = "ZeroUpdate"
     """It has examples, but did not change the model."""
     IDLE = "Idle"

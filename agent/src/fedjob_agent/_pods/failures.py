@@ -19,6 +19,7 @@ SEE_LOG: Final = "the job's member.log at the site has the details"
 _OF_TRAINERS: Final = frozenset(
     {
         Reason.ARCHITECTURE_MISMATCH,
+        Reason.CHANNEL_LOST,
         Reason.CLIENTS_DISAGREE,
         Reason.CRASHED,
         Reason.GPU_OUT_OF_MEMORY,

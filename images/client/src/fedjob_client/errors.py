@@ -99,6 +99,12 @@ class IdleError(_MisuseError):
     reason = Reason.MODEL_UNCHANGED
 
 
+class LostEntryError(_MisuseError):
+    """Rounding loses the change of one of a model's constants, which masks would hide from the job."""
+
+    reason = Reason.CHANNEL_LOST
+
+
 class ArchitectureError(ClientError):
     """The initial checkpoint has other tensors than the trainer's model."""
 

@@ -640,8 +640,9 @@ class Reason(StrEnum):
     )
     CHANNEL_LOST = (
         "ChannelLost",
-        "At every client of a round, a channel of your algorithm had values that are too small for the sums.",
-        "Multiply them by a constant in `contribute`, divide by it in `update`, and start a new job.",
+        "At every client of a round, values of your algorithm's channel or of your model were too small for the sums.",
+        "Scale them up, a channel by multiplying in `contribute` and dividing in `update`, and start a new job.",
+        Trait.ENDS_JOB,
     )
     MIXED_CODE = (
         "MixedCode",

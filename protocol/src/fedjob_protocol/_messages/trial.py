@@ -16,6 +16,10 @@ IDLE_REMEDY: Final = (
     "let its loop run in every round, with an optimizer that has the shared parameters; if it has converged, report "
     "its loss"
 )
+LOST_ENTRY: Final = (
+    "rounding to multiples of 2^-30 loses the change of an entry of the model, which the client's log names; store it "
+    "in a smaller unit, or as its logarithm"
+)
 UNCHANGED_REMEDY: Final = (
     "let the loop change the very model that script.rounds got, with an optimizer that has its parameters and a "
     "learning rate above 0; to evaluate a given model without training, set spec.model.initFrom"

@@ -36,10 +36,10 @@ from fedjob_client._training.training import (
     trainer_backend,
 )
 from fedjob_client._training.wrappers import prepare
-from fedjob_client.errors import IdleError, NonFiniteError
+from fedjob_client.errors import IdleError, LostEntryError, NonFiniteError
 from fedjob_client.trainer import Trainer, load_trainer
 from fedjob_protocol._messages.client_api import TrainTask
-from fedjob_protocol._messages.trial import IDLE_REMEDY
+from fedjob_protocol._messages.trial import IDLE_REMEDY, LOST_ENTRY
 from fedjob_protocol._privacy.settings import Differential, PrivacyUnit, differential
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.references import is_script
@@ -128,6 +128,8 @@ def _train(
     is_idle = settings is None and round_number > 1 and Notice.IDLE in (update.report.notices or ())
     if is_idle and config.privacy and not config.model.exclude and config.site_algorithm.name in STRATEGIES:
         raise IdleError(f"its trainer did not change the model in round {round_number}; {IDLE_REMEDY}")
+    if config.privacy and settings is None and Notice.ENTRY_LOST in (update.report.notices or ()):
+        raise LostEntryError(LOST_ENTRY)
     return update
 
 

@@ -36,6 +36,11 @@ GRID: Final = 2.0**-SCALE_BITS
 """The grid of updates and other means."""
 SUM_GRID: Final = 1 / ONE
 """The much finer grid of exact sums."""
+FEW_IN_TENSOR: Final = 8
+FEW_IN_MODEL: Final = 64
+"""So few values of float64 are constants, of which each counts. Among a network's weights, some always hardly move."""
+APART: Final = 1e-4
+"""A step below this share of its tensor's largest has another scale, and is not just small by chance."""
 BLOCK: Final = 1 << 16
 """Elements that are rounded at a time, which needs several copies of them."""
 
@@ -64,6 +69,26 @@ def rounded_away(delta: Params, base: Params, round_number: int) -> list[str]:
         is_still_learning = round_number == 1 or error > CONVERGED * largest_value
         if is_still_learning:
             names.append(name)
+    return names
+
+
+def lost_entries(delta: Params, base: Params) -> list[str]:
+    """Return the constants whose step is mostly lost, beside larger steps in their tensor that hide this.
+
+    Judge only round 1, since a constant may later converge to zero.
+    """
+    has_few = sum(values.size for values in base.values()) <= FEW_IN_MODEL
+    names = []
+    for name, sent in delta.items():
+        if base[name].dtype != np.float64 or not (has_few or sent.size <= FEW_IN_TENSOR):
+            continue
+        steps = sent.astype(np.float64).reshape(-1)
+        values = np.abs(base[name]).reshape(-1)
+        errors = np.abs(np.rint(steps / GRID) * GRID - steps)
+        noise = NOISE * float(np.finfo(np.float64).eps) * max(_largest(steps), _largest(values))
+        is_apart = np.abs(steps) < APART * _largest(steps)
+        is_distorted = (errors > LOST * np.abs(steps)) & (errors > CONVERGED * values) & (errors > noise)
+        names += [f"{name}[{position}]" for position in np.flatnonzero(is_apart & is_distorted)]
     return names
 
 

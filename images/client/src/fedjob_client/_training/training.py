@@ -35,7 +35,7 @@ from fedjob_client._training.copies import SMALL_ELEMENTS, is_unshared, lent, ma
 from fedjob_client._training.description import described
 from fedjob_client._training.encoding import EncodedUpdate, encode_update, encode_weights, evenly_spaced, no_change
 from fedjob_client._training.model_files import LoadedModel
-from fedjob_client._training.rounding import SAMPLE, rounded_away
+from fedjob_client._training.rounding import SAMPLE, lost_entries, rounded_away
 from fedjob_client._training.saved_models import in_types_of
 from fedjob_client._training.site import ClientSite, Train
 from fedjob_client._training.site_cache import SiteCache
@@ -300,6 +300,9 @@ def _train_once(
         rounded=rounded_away(delta, base.params, round_number),
         is_zero=_is_zero(delta, base.params),
     )
+    if round_number == 1 and (lost := lost_entries(delta, base.params)):
+        _log.warning("round 1: rounding loses the change of %s", shortened(lost, MAX_NAMED))
+        notices = (*(notices or ()), Notice.ENTRY_LOST)
     report = TrainingReport(
         notices=notices,
         unread=tuple(unread) if unread and update.num_examples else None,

@@ -11,7 +11,7 @@ from fedjob_operator._core.diagnostics.round_warnings import MAX_NAMED
 from fedjob_operator._core.state.clients import client_titles, groups_of
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._messages.trial import IDLE_REMEDY, UNCHANGED_REMEDY
+from fedjob_protocol._messages.trial import IDLE_REMEDY, LOST_ENTRY, UNCHANGED_REMEDY
 from fedjob_protocol._records.provenance import Discrepancy, scope_of
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.training_defaults import training_defaults
@@ -93,8 +93,11 @@ def _idle_trainers(job: FederatedJob, record: RoundRecord) -> str | None:
 
 def _lost_channel(job: FederatedJob, record: RoundRecord) -> str | None:
     """Find a total that is mostly rounding. Small values at only some clients do no harm beside larger ones."""
-    are_lost = [Notice.CHANNEL_LOST in (update.notices or ()) for update in record.contributors if update.examples]
-    if not are_lost or not all(are_lost) or job.spec.strategy.name in STRATEGIES:
+    notices = [set(update.notices or ()) for update in record.contributors if update.examples]
+    common = set.intersection(*notices) if notices else set()
+    if Notice.ENTRY_LOST in common and takes_mean(job.spec.strategy):
+        return f"at every client of round {record.round}, {LOST_ENTRY}"
+    if Notice.CHANNEL_LOST not in common or job.spec.strategy.name in STRATEGIES:
         return None
     return (
         f"in round {record.round}, rounding has distorted a channel of {job.spec.strategy.name} at every client, whose "
