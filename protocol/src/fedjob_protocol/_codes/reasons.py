@@ -588,8 +588,8 @@ class Reason(StrEnum):
     CHECKPOINT_LOST = (
         "CheckpointLost",
         (
-            "The aggregator has fewer committed rounds than the job's status records. Committed rounds are never "
-            "repeated."
+            "The newest checkpoint is damaged, or the aggregator has fewer committed rounds than the job's status "
+            "records. Committed rounds are never repeated."
         ),
         "Restore the folder or volume, and resume the job. Or start a new one, with `initFrom` if you have a model.",
         Trait.NO_MODEL | Trait.REPORTED,
