@@ -18,6 +18,8 @@ class Index:
     today: str = "2020-01-01"
     """The day of the next uploads."""
     days: dict[str, str] = field(default_factory=dict)
+    refusals: dict[str, int] = field(default_factory=dict)
+    """The status for the paths that begin with some texts."""
 
     def publish(
         self,
@@ -68,7 +70,9 @@ class Index:
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
                 page = index.page(self.path)
-                self.send_response(404 if page is None else 200)
+                refusal = next((code for start, code in index.refusals.items() if self.path.startswith(start)), None)
+                page = None if refusal else page
+                self.send_response(refusal or (404 if page is None else 200))
                 self.send_header("Content-Type", "text/html")
                 self.send_header("Content-Length", str(len(page or b"")))
                 self.end_headers()

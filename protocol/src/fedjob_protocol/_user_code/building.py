@@ -14,6 +14,7 @@ from fedjob_protocol._runtime.environment import PACKAGES_VARIABLE
 from fedjob_protocol._user_code.bundle import PACKAGES_FOLDER, Content, bundle_digest, is_package_file, write_bundle
 from fedjob_protocol._user_code.errors import CodeError
 from fedjob_protocol._user_code.git_requirements import old_commit_date
+from fedjob_protocol._user_code.indexes import PYPI
 from fedjob_protocol._user_code.installation import bundle_variables, install_bundle
 from fedjob_protocol._user_code.packages.activation import package_variables
 from fedjob_protocol._user_code.packages.dependencies import broken_by, image_packages, packages_in, providers
@@ -25,7 +26,7 @@ from fedjob_protocol._user_code.packages.manifest import MANIFEST_FILE, PackageM
 from fedjob_protocol._user_code.packages.resolver import Era
 from fedjob_protocol._user_code.packages.uv import Uv, UvError, users_environment
 from fedjob_protocol._user_code.packages.wheelhouse import Wheel, Wheelhouse
-from fedjob_protocol._user_code.requirements import OWN_PACKAGES, check_python, parse_requirements, read_listed
+from fedjob_protocol._user_code.requirements import OWN_PACKAGES, check_python, parse_requirements, read_listed, unmet
 from fedjob_protocol._user_code.settings import FETCHED_VARIABLE
 
 _UNDECLARED_LIMITS: Final = {
@@ -87,10 +88,11 @@ def build_bundle(  # noqa: PLR0913
     listed = read_listed(files, requirements)
     check_python(listed, requirements)
     listed.constraints += parse_requirements(pins or "", "status.code.lock")
-    if index_url and (others := {*listed.indexes, *listed.links} - {index_url}):
+    if index_url and (others := listed.indexes.named - {index_url}):
         problem = f"{requirements} names the index {min(others)}, but this cluster allows only {index_url}"
         raise CodeError(Reason.INVALID_REQUIREMENTS, f"{problem}; remove that line")
-    program = Uv(program=uv, scratch=scratch, index_url=index_url, indexes=listed.indexes, links=listed.links)
+    program = Uv(program=uv, scratch=scratch, index_url=index_url or PYPI.url, indexes=listed.indexes)
+    program.check_access(required.name for required in unmet(listed.required))
     wheelhouse = Wheelhouse(uv=program, files=files)
     locker = Locker(listed=listed, wheelhouse=wheelhouse, is_for_scripts=bool(scripts) and not modules)
     projects = [package.location for package in locker.direct if package.is_path]

@@ -14,9 +14,10 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
+from fedjob_protocol._user_code.indexes import Indexes
+from fedjob_protocol._user_code.project_indexes import Table, project_indexes
 from fedjob_protocol._user_code.requirement_lines import with_extras
 
-Table = Mapping[str, Any]
 _POETRY_RANGE: Final = re.compile(r"(\^|~=|~|[<>!=]=|[<>=])?\s*(\d[\w.*+!]*)")
 
 
@@ -25,6 +26,7 @@ class Project:
     """The requirements of a project."""
 
     lines: tuple[str, ...]
+    indexes: Indexes
     other_extras: tuple[str, ...]
     unused: tuple[str, ...]
     """The keys of further lists of packages, which have no effect."""
@@ -36,10 +38,14 @@ class Project:
     """False if only a build tells its dependencies."""
 
 
-def read_project(text: str, extras: Sequence[str]) -> Project:
-    """Return the requirements in the text of a ``pyproject.toml``; raise `ValueError` if it is invalid."""
+def read_project(text: str, extras: Sequence[str], uv_settings: str = "") -> Project:
+    """Return the requirements in a ``pyproject.toml`` and the ``uv.toml`` beside it; raise `ValueError` if invalid."""
     try:
-        return _project(tomllib.loads(text), extras)
+        document = tomllib.loads(text)
+        uv = document.setdefault("tool", {}).setdefault("uv", {})
+        settings = tomllib.loads(uv_settings)
+        uv |= settings | {"index": [*settings.get("index", ()), *uv.get("index", ())]}
+        return _project(document, extras)
     except (TypeError, AttributeError, KeyError) as error:
         raise ValueError(f"a table has a missing key or a value of the wrong type: {error}") from None
 
@@ -55,13 +61,12 @@ def _project(document: Table, extras: Sequence[str]) -> Project:
     offered: dict[str, list[str]] = {canonicalize_name(name): lines for name, lines in declared.items()}
     if is_complete and (unknown := set(extras) - offered.keys()):
         raise ValueError(f"it has no extra {min(unknown)}; its extras are: {', '.join(offered) or 'none'}")
+    sources = _sources(poetry, uv, extras)
     if uses_poetry:
         selected: set[str] = {canonicalize_name(name) for extra in extras for name in offered[extra]}
         lines = list(_poetry_lines(poetry, selected))
     else:
-        standard = _standard_lines(project, offered, extras)
-        lines = [line for need in standard for line in _with_source(need, uv, extras)]
-    lines += [f"--extra-index-url {index['url']}" for index in poetry.get("source", ()) if "url" in index]
+        lines = [_with_source(need, sources) for need in _standard_lines(project, offered, extras)]
     unused = [f"dependency-groups.{name}" for name in document.get("dependency-groups", ())]
     unused += [f"tool.poetry.group.{name}" for name in poetry.get("group", ())]
     unused += [f"tool.poetry.{key}" for key in poetry if key.endswith("-dependencies")]
@@ -69,6 +74,7 @@ def _project(document: Table, extras: Sequence[str]) -> Project:
     python = project.get("requires-python") or poetry.get("dependencies", {}).get("python", "")
     return Project(
         lines=tuple(lines),
+        indexes=project_indexes(document["tool"], sources),
         other_extras=tuple(sorted(offered.keys() - set(extras))),
         unused=tuple(unused),
         python=_python_marker(python),
@@ -92,22 +98,33 @@ def _standard_lines(project: Table, offered: Mapping[str, list[str]], extras: Se
             waiting += offered.get(extra, ())
 
 
-def _with_source(need: Requirement, uv: Table, extras: Sequence[str]) -> Iterator[str]:
-    """Yield the lines of a dependency, from the place that ``tool.uv.sources`` names."""
-    sources = {canonicalize_name(name): value for name, value in uv.get("sources", {}).items()}
-    indexes = {index.get("name"): index["url"] for index in uv.get("index", ())}
-    yield from (f"--extra-index-url {index['url']}" for index in uv.get("index", ()) if not index.get("explicit"))
-    for source in _as_list(sources.get(canonicalize_name(need.name), [])):
+def _sources(poetry: Table, uv: Table, extras: Sequence[str]) -> dict[str, Table]:
+    """Return the place from which a package has to come, in the form of ``tool.uv.sources``, by its canonical name."""
+    entries = [(name, entry) for name, value in uv.get("sources", {}).items() for entry in _as_list(value)]
+    for name, value in poetry.get("dependencies", {}).items():
+        for entry in _as_list(value):
+            if isinstance(entry, dict) and not {"source", "git", "path", "url"}.isdisjoint(entry):
+                index = {"index": entry["source"]} if "source" in entry else {}
+                entries.append((name, {**entry, **index, "marker": _marker(_poetry_markers(entry))}))
+    sources: dict[str, Table] = {}
+    for name, source in entries:
         is_selected = "extra" not in source or canonicalize_name(source["extra"]) in extras
-        if not is_selected or "group" in source or ("marker" in source and not Marker(source["marker"]).evaluate()):
-            continue
-        if "index" in source:
-            yield f"--extra-index-url {indexes[source['index']]}"
-            break
-        name = with_extras(need.name, tuple(sorted(need.extras)))
-        yield _line(f"{name} @ {_location(need.name, source)}", [str(need.marker or "")])
-        return
-    yield str(need)
+        if is_selected and "group" not in source and _holds(source.get("marker"), extras):
+            sources.setdefault(canonicalize_name(name), source)
+    return sources
+
+
+def _holds(marker: str | None, extras: Sequence[str]) -> bool:
+    return not marker or any(Marker(marker).evaluate({"extra": extra}) for extra in extras or [""])
+
+
+def _with_source(need: Requirement, sources: Mapping[str, Table]) -> str:
+    """Return the line of a dependency, with its repository, URL or path if it has such a source."""
+    source = sources.get(canonicalize_name(need.name))
+    if source is None or "index" in source:
+        return str(need)
+    name = with_extras(need.name, tuple(sorted(need.extras)))
+    return _line(f"{name} @ {_location(need.name, source)}", [str(need.marker or "")])
 
 
 def _poetry_lines(poetry: Table, selected: set[str]) -> Iterator[str]:
@@ -117,9 +134,13 @@ def _poetry_lines(poetry: Table, selected: set[str]) -> Iterator[str]:
                 yield _poetry_line(name, entry)
 
 
-def _poetry_line(name: str, entry: Table) -> str:
+def _poetry_markers(entry: Table) -> list[str]:
     platform = f"sys_platform == {entry['platform']!r}" if "platform" in entry else ""
-    markers = [entry.get("markers", ""), _python_marker(entry.get("python", "")), platform]
+    return [entry.get("markers", ""), _python_marker(entry.get("python", "")), platform]
+
+
+def _poetry_line(name: str, entry: Table) -> str:
+    markers = _poetry_markers(entry)
     package = with_extras(name, tuple(entry.get("extras", ())))
     if not {"git", "path", "url"}.isdisjoint(entry):
         return _line(f"{package} @ {_location(name, entry)}", markers)
@@ -167,8 +188,12 @@ def _python_bound(operator: str, version: str) -> str:
     return f"{'python_version' if means_minor_version else 'python_full_version'} {operator} '{version}'"
 
 
+def _marker(markers: Sequence[str]) -> str:
+    return " and ".join(f"({marker})" for marker in markers if marker)
+
+
 def _line(package: str, markers: Sequence[str]) -> str:
-    marker = " and ".join(f"({marker})" for marker in markers if marker)
+    marker = _marker(markers)
     return f"{package} ; {marker}" if marker else package
 
 

@@ -18,15 +18,9 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._storage.text import EncodingError, decode_text
 from fedjob_protocol._user_code.errors import CodeError, quoted
+from fedjob_protocol._user_code.indexes import PYPI, Indexes, index_at
 from fedjob_protocol._user_code.pyproject import read_project
-from fedjob_protocol._user_code.requirement_lines import (
-    WEB_URL_PATTERN,
-    WEB_URL_RULE,
-    Direct,
-    Required,
-    parse_line,
-    split_extras,
-)
+from fedjob_protocol._user_code.requirement_lines import Direct, Required, parse_line, split_extras
 from fedjob_protocol._user_code.sources import PATH_RULE, leaves_folder
 
 __all__ = ["OWN_PACKAGES", "Listed", "Required", "read_listed", "read_requirements", "unmet"]
@@ -38,7 +32,6 @@ OWN_PACKAGES: Final = frozenset(
 """No index is asked for these names, which a stranger could claim."""
 _COMMENT: Final = re.compile(r"(^|\s)#.*")
 _OPTION: Final = re.compile(r"(-[rceif]|--[-a-z]+)[= ]*(.*)")
-_DEFAULT_INDEX: Final = re.compile(r"https://pypi\.(python\.)?org/simple/?")
 _OTHER_LOCKS: Final = ("uv.lock", "poetry.lock", "pdm.lock")
 
 
@@ -49,10 +42,7 @@ class Listed:
     required: list[Required] = field(default_factory=list)
     constraints: list[Required] = field(default_factory=list)
     direct: list[Direct] = field(default_factory=list)
-    indexes: list[str] = field(default_factory=list)
-    """The URLs of further indexes."""
-    links: list[str] = field(default_factory=list)
-    """The URLs of pages with links to files."""
+    indexes: Indexes = field(default_factory=Indexes)
     excluded: list[tuple[Required | Direct, Marker]] = field(default_factory=list)
     """The lines whose markers exclude this Python."""
     python: str = ""
@@ -124,10 +114,19 @@ class _Reader:
 
     def read_project(self, name: str, extras: tuple[str, ...], *, is_named: bool = False) -> None:
         """Read a ``pyproject.toml``. If a line has named its folder, it has to be installed itself."""
+        settings = posixpath.normpath(posixpath.join(posixpath.dirname(name), "uv.toml"))
         try:
-            project = read_project(self.text_of(name), extras)
+            text = self.text_of(name)
+            project = read_project(text, extras, self.text_of(settings) if (self.folder / settings).is_file() else "")
         except ValueError as error:
             raise _invalid(f"{name}: {quoted(str(error))}") from None
+        if is_named:  # its packages must not be looked for only in the places of the file that names it
+            for index in filter(PYPI.__ne__, project.indexes.searched):
+                self.listed.indexes.add(index)
+            self.listed.indexes.links += project.indexes.links
+            self.listed.indexes.pinned = project.indexes.pinned | self.listed.indexes.pinned
+        else:
+            self.listed.indexes = project.indexes
         for line in project.lines:
             self.add(line, name, name, self.listed.required, base=posixpath.dirname(name))
         if is_named:
@@ -163,12 +162,10 @@ class _Reader:
                     self.read_lines(name, target if option in ("-r", "--requirement") else self.listed.constraints)
             case "-e" | "--editable":
                 self._add_package(value, target, "")
-            case "-i" | "--index-url" | "--extra-index-url" | "-f" | "--find-links":
-                if not re.fullmatch(WEB_URL_PATTERN, value):
-                    raise ValueError(f"has a URL that {WEB_URL_RULE}")
-                urls = self.listed.links if option in ("-f", "--find-links") else self.listed.indexes
-                if value not in urls and not _DEFAULT_INDEX.fullmatch(value):
-                    urls.append(value)
+            case "-i" | "--index-url" | "--extra-index-url":
+                self.listed.indexes.add(index_at(value), is_main=option != "--extra-index-url")
+            case "-f" | "--find-links":
+                self.listed.indexes.links.append(index_at(value).url)
             case _:
                 raise ValueError(f"has the option {option}, which is not supported; remove it")
 

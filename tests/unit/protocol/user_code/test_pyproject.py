@@ -3,6 +3,7 @@
 import pytest
 
 from fedjob_protocol._user_code.errors import CodeError
+from fedjob_protocol._user_code.indexes import PYPI, Index
 from fedjob_protocol._user_code.requirements import check_python, read_listed
 
 STANDARD = """
@@ -62,7 +63,8 @@ def test_dependencies_extras_and_sources_are_read_and_the_rest_is_named(tmp_path
     listed = listed_in(tmp_path, {"pyproject.toml": STANDARD, "uv.lock": ""}, "pyproject.toml[train]")
     assert [*map(str, listed.required)] == ["monai[nibabel]>=1.3", "torch", "private", "wandb", "matplotlib"]
     assert [*map(str, listed.direct)] == ["git+https://example.org/peft@v1"]
-    assert listed.indexes == ["https://example.org/team"]
+    assert listed.indexes.searched == [PYPI]
+    assert listed.indexes.pinned == {"private": Index("https://example.org/team")}
     assert "dev" in listed.notes[0]
     assert "uv.lock is not read" in listed.notes[1]
     check_python(listed, "pyproject.toml")
@@ -82,6 +84,9 @@ def test_the_tables_of_poetry_are_read(tmp_path):
         (STANDARD, "pyproject.toml[gpu]", "no extra gpu; its extras are: train, plots, dev"),
         (STANDARD.replace(">=3.9,<4", "==3.8.*"), "pyproject.toml", r"3\.8.*but the image has Python"),
         ("[project", "pyproject.toml", "pyproject.toml: Expected"),
+        (STANDARD.replace('name = "team"', 'name = "other"'), "pyproject.toml", "index team, which this file lacks"),
+        (STANDARD.replace("//example.org/cpu", "//me:pw@example.org"), "pyproject.toml", "without a password"),
+        ("[[tool.pdm.source]]\nurl = 'https://example.org'", "pyproject.toml", r"tool\.pdm\.source is not read"),
         ("project = 1", "pyproject.toml", "wrong type"),
         ("[project]\ndependencies = ['--index-url x']", "pyproject.toml", "Expected package name"),
     ],
@@ -101,4 +106,4 @@ def test_a_file_may_include_others_and_name_its_project(tmp_path):
     assert [*map(str, listed.required)] == ["numpy", "wandb"]
     assert [*map(str, listed.constraints)] == ["numpy<2"]
     assert [(package.location, package.extras) for package in listed.direct] == [(".", ("plots",))]
-    assert (listed.indexes, listed.files) == ([], [*files])
+    assert (listed.indexes.searched, listed.files) == ([PYPI], [*files])

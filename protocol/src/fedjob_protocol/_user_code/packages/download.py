@@ -42,12 +42,29 @@ def download(url: str, target: Path) -> None:
             return
 
 
-def _download(url: str, target: Path) -> None:
+def status_of(url: str) -> int | None:
+    """Return the status with which a server answers; ``None`` if it does not."""
+    try:
+        with urllib.request.urlopen(_request(url), timeout=_SILENCE_SECONDS) as answer:  # noqa: S310
+            return int(answer.status)
+    except urllib.error.HTTPError as error:
+        error.close()
+        return error.code
+    except (OSError, ValueError, http.client.HTTPException, netrc.NetrcParseError):
+        return None
+
+
+def _request(url: str) -> urllib.request.Request:
     if not url.startswith(("https://", "http://")):
         raise ValueError("it is no address of HTTP")
     request = urllib.request.Request(url, headers={"User-Agent": "fedjob"})  # noqa: S310
     if login := _login(urlsplit(url).hostname or ""):
         request.add_unredirected_header("Authorization", f"Basic {b64encode(login.encode()).decode()}")
+    return request
+
+
+def _download(url: str, target: Path) -> None:
+    request = _request(url)
     with urllib.request.urlopen(request, timeout=_SILENCE_SECONDS) as answer, target.open("wb") as file:  # noqa: S310
         while block := answer.read(1 << 20):
             file.write(block)

@@ -14,11 +14,13 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
+from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._user_code.errors import CodeError
+from fedjob_protocol._user_code.indexes import PYPI
 from fedjob_protocol._user_code.packages.dependencies import Packages, needs_of, with_needs
 from fedjob_protocol._user_code.packages.uv import Uv, UvError
 from fedjob_protocol._user_code.requirements import OWN_PACKAGES, Required
@@ -79,14 +81,52 @@ class Resolver:
         if not self.is_for_scripts:
             _check_kept(required, pytorch, _ONLY_SCRIPTS)
         wanted = [*(str(need) for need in required if need.name not in own), *lines, *self._own_needs]
-        if not (self.era and self.era.includes_pytorch):
+        other = self._other_pytorch(required)
+        if not other and not (self.era and self.era.includes_pytorch):
             pins = [f"{name}=={version}" for name, version in pytorch.items()]
             try:
-                return self._plan([*wanted, *pins], self._offered(pytorch))
+                return self._plan([*wanted, *pins], self._offered(pytorch), keeps_pytorch=True)
             except UvError as error:
                 if not (error.is_conflict and pytorch and self.is_for_scripts):
                     raise
-        return self._plan(wanted, [name for name in self._offered(()) if not _OF_PYTORCH.fullmatch(name)])
+        added = self._plan(wanted, [name for name in self._offered(()) if not _OF_PYTORCH.fullmatch(name)])
+        if other and "torch" in added and not self.is_for_scripts:
+            problem = (
+                f"the requirements' index has torch {other}, but the image has {self._pytorch}, and {_ONLY_SCRIPTS}"
+            )
+            remedy = "remove that index, or set the group's image to one with its PyTorch"
+            raise CodeError(Reason.INVALID_REQUIREMENTS, f"{problem}; {remedy}")
+        return added
+
+    def _other_pytorch(self, required: Sequence[Required]) -> str | None:
+        """Return the version of PyTorch on the job's indexes, if they ask for another build than the image has.
+
+        The build follows the plus sign, as in ``2.8.0+cu126``. Every image can do what the one for ``cpu`` does.
+        """
+        is_pinned = "torch" in self.uv.indexes.pinned
+        if "torch" not in self.image or not (is_pinned or self.uv.indexes.named):
+            return None
+        self.uv.check_access(["torch"])
+        lines = ["torch", *(str(need) for need in (*required, *self.constraints) if need.name == "torch")]
+        command = ["pip", "compile", "--no-deps", "--no-header", "--no-annotate", self.uv.requirements(lines)]
+        try:
+            version = self.uv.run(*command, problem="cannot find PyTorch").strip().removeprefix("torch==")
+        except UvError as error:
+            if is_pinned or not error.is_conflict or re.search(r"\b40[13] (Unauthorized|Forbidden)", error.output):
+                raise
+            return None
+        build = version.partition("+")[2]
+        if build and build == self._pytorch.partition("+")[2]:
+            return None
+        is_from_pypi = self.uv.indexes.pinned.get("torch") == PYPI
+        return version if (is_pinned and not is_from_pypi) or build not in ("", "cpu") else None
+
+    @cached_property
+    def _pytorch(self) -> str:
+        """The version of the image's PyTorch with its build, which the metadata of PyPI's wheels leave out."""
+        file = Path(str(self.image["torch"].locate_file("torch/version.py")))
+        stated = re.search(r"__version__ = '(.+)'", file.read_text(encoding="utf-8")) if file.is_file() else None
+        return stated[1] if stated else self.image["torch"].version
 
     def _offered(self, kept: Collection[str]) -> Collection[str]:
         """Return the image's packages that may stay. In an earlier era, these are only the ones that have to."""
@@ -102,11 +142,32 @@ class Resolver:
         needs = (need for name in OWN_PACKAGES & self.image.keys() for need in needs_of(self.image[name]))
         return sorted({str(need) for need in needs if canonicalize_name(need.name) not in _OF_AGENTS | OWN_PACKAGES})
 
-    def _plan(self, lines: Sequence[str], offered: Collection[str]) -> dict[str, str]:
+    def _plan(self, lines: Sequence[str], offered: Collection[str], *, keeps_pytorch: bool = False) -> dict[str, str]:
+        """Return the packages to add. One that is tied to an index comes from there, even if the image has it."""
+        pinned = self.uv.indexes.pinned.keys()
+        kept = filter(_OF_PYTORCH.fullmatch, offered) if keeps_pytorch and "torch" in pinned else ()
+        stand_ins = {*(set(offered) - pinned), *kept}
+        while True:
+            # uv heeds the tie only for a package that is listed. Until then, no namesake of it may be built.
+            unlisted = pinned - {canonicalize_name(Requirement(line).name) for line in lines}
+            self.uv.check_access(pinned - unlisted - stand_ins)
+            try:
+                added = self._changes(lines, stand_ins, [f"--only-binary={name}" for name in sorted(unlisted)])
+                needed = unlisted.intersection(added)
+            except UvError as error:
+                needed = unlisted.intersection(re.findall(r"[\w-]+", error.output))
+                if not needed:
+                    raise
+            if not needed:
+                self.uv.check_access(added)
+                return added
+            lines = [*lines, *sorted(needed)]
+
+    def _changes(self, lines: Sequence[str], offered: Collection[str], options: Sequence[str]) -> dict[str, str]:
         limits = [*map(str, self.constraints), *([OLDEST_TORCH] if self.is_for_scripts else [])]
         limits += [f"{name}=={__version__}" for name in sorted(OWN_PACKAGES)]
         command = ["pip", "install", "--dry-run", "--output-format=json", "--target", str(self._stand_ins(offered))]
-        command += ["--requirements", self.uv.file("requirements.txt", lines)]
+        command += ["--requirements", self.uv.requirements(lines), *options]
         command += ["--constraints", self.uv.file("constraints.txt", limits)]
         command += ["--overrides", self.uv.file("overrides.txt", self.overrides)]
         if self.era:

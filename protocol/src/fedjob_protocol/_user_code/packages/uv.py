@@ -1,5 +1,6 @@
 """Run uv for this Python, with no other settings than ours."""
 
+import json
 import logging
 import os
 import re
@@ -7,17 +8,22 @@ import ssl
 import subprocess
 import sys
 import tempfile
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._user_code.errors import CodeError, quoted, without_credentials
+from fedjob_protocol._user_code.indexes import PYPI, Index, Indexes
+from fedjob_protocol._user_code.packages.download import status_of
+from fedjob_protocol._user_code.requirements import OWN_PACKAGES
 
 UV_SECONDS: Final = 1800
 _PASSED_TO_UV: Final = frozenset({"UV_HTTP_TIMEOUT", "UV_HTTP_RETRIES"})
 """Other variables of uv could name another index."""
+_QUESTIONS_AT_ONCE: Final = 8
 _CLASSIC_TOOLS: Final = ("setuptools<81", "wheel", "cython")
 _NOISE: Final = re.compile(
     r"Using |warning: Requirements file|hint: Build failures|(running|creating|writing|reading|copying|adding) "
@@ -46,18 +52,61 @@ class Uv:
 
     program: Path
     scratch: Path
-    index_url: str | None
-    """``None`` is uv's default index."""
-    indexes: Sequence[str] = ()
-    """A package comes from the first of these that has a fitting version, and else from `index_url`."""
-    links: Sequence[str] = ()
+    index_url: str
+    """PyPI, or the administrator's index in its place."""
+    indexes: Indexes
+    _checked: set[str] = field(default_factory=set)
+
+    def check_access(self, names: Iterable[str]) -> None:
+        """Raise `CodeError` if an index refuses to tell of a package.
+
+        uv takes that for absence, and goes on to a stranger's package. It stops only at the *first-index* strategy.
+        """
+        new = sorted(set(names) - self._checked - OWN_PACKAGES)
+        self._checked.update(new)
+        pinned = self.indexes.pinned
+        searched = [] if self.indexes.strategy == "first-index" else self.indexes.searched
+        asked = ((index, name) for name in new for index in ([pinned[name]] if name in pinned else searched))
+        pages = [(index, name) for index, name in asked if index != PYPI]
+        with ThreadPoolExecutor(_QUESTIONS_AT_ONCE) as pool:
+            statuses = pool.map(lambda page: status_of(f"{page[0].url.rstrip('/')}/{page[1]}/"), pages)
+            for (index, name), status in zip(pages, statuses, strict=True):
+                if status in (401, 403) and status not in index.absent_codes:
+                    problem = f"the index {quoted(index.url)} answers {status} for {name}"
+                    remedy = "correct its login in the netrc file of the preparing pod, or remove the index"
+                    raise CodeError(Reason.CANNOT_INSTALL_PACKAGES, f"{problem}; {remedy}")
+
+    def requirements(self, lines: Sequence[str]) -> str:
+        """Write requirements, and return their path. Only a project's file can tie a package to an index."""
+        text = ["[project]", 'name = "fedjob-job"', 'version = "0"', f"dependencies = {json.dumps(list(lines))}"]
+        for number, (name, index) in enumerate(self.indexes.pinned.items()):
+            text += [f"[tool.uv.sources.{json.dumps(name)}]", f'index = "pinned-{number}"']
+            text += ["[[tool.uv.index]]", f'name = "pinned-{number}"', *self._table(index), "explicit = true"]
+        (self.scratch / "job").mkdir(exist_ok=True)
+        return self.file("job/pyproject.toml", text)
+
+    def _settings(self) -> str:
+        """Write the indexes to search, of which uv calls the last its default. It searches no explicit one."""
+        text = [
+            f"index-strategy = {json.dumps(self.indexes.strategy)}",
+            f"find-links = {json.dumps(self.indexes.links)}",
+        ]
+        for index in self.indexes.searched or [PYPI]:
+            text += ["[[index]]", *self._table(index)]
+        text += ['name = "last"', "default = true", f"explicit = {json.dumps(not self.indexes.searched)}"]
+        with tempfile.NamedTemporaryFile("w", suffix=".toml", dir=self.scratch, encoding="utf-8", delete=False) as file:
+            file.write("\n".join(text))  # builds run at the same time
+        return file.name
+
+    def _table(self, index: Index) -> list[str]:
+        lines = [f"url = {json.dumps(self.index_url if index == PYPI else index.url)}"]
+        lines += ['format = "flat"'] if index.is_flat else []
+        return lines + ([f"ignore-error-codes = {list(index.absent_codes)}"] if index.absent_codes else [])
 
     def run(self, *arguments: str, problem: str, variables: Mapping[str, str] | None = None) -> str:
         """Return the standard output of a command; raise `UvError` with the problem if it fails."""
-        command = [str(self.program), *arguments, "--no-config", "--no-sources", "--system-certs"]
+        command = [str(self.program), *arguments, "--config-file", self._settings(), "--system-certs"]
         command += ["--python", sys.executable, "--no-python-downloads", "--cache-dir", str(self.scratch / "cache")]
-        command += ["--index-strategy=unsafe-first-match", *(f"--index={url}" for url in self.indexes)]
-        command += [f"--find-links={url}" for url in self.links]
         try:
             done = subprocess.run(  # noqa: S603 - no shell, and only lines that we have written
                 command,
@@ -117,8 +166,6 @@ class Uv:
         inherited = users_environment().items()
         variables = {name: value for name, value in inherited if not name.startswith("UV_") or name in _PASSED_TO_UV}
         variables |= {"TMPDIR": str(self.scratch), "NO_COLOR": "1", "UV_NO_WRAP": "1"}
-        if self.index_url:
-            variables["UV_DEFAULT_INDEX"] = self.index_url
         # Python trusts the system's folder of authorities beside this file, but uv would trust the file alone.
         if "SSL_CERT_FILE" in variables and (folder := ssl.get_default_verify_paths().capath):
             variables["SSL_CERT_DIR"] = folder

@@ -90,7 +90,7 @@ class Wheelhouse:
         """Return the wheels of these versions. ``hashes`` has the files that the user allows for some packages."""
         pins = [f"{name}=={version}" for name, version in versions.items()]
         if missing := [pin for pin in pins if pin not in self._of_index]:
-            command = ["pip", "compile", "--no-deps", "--format=pylock.toml", self.uv.file("pins.txt", missing)]
+            command = ["pip", "compile", "--no-deps", "--format=pylock.toml", self.uv.requirements(missing)]
             packages = tomllib.loads(self.uv.run(*command, problem="cannot list the packages' files"))["packages"]
             with ThreadPoolExecutor(_DOWNLOADS) as pool:
                 wheels = pool.map(lambda package: self._best(package, hashes.get(package["name"], ())), packages)
@@ -139,7 +139,7 @@ class Wheelhouse:
         variables = {"SOURCE_DATE_EPOCH": _FIRST_ZIP_DATE, "PYTHONHASHSEED": "0", "CPPFLAGS": "-g0"}
         if version:
             variables |= dict.fromkeys(("SETUPTOOLS_SCM_PRETEND_VERSION", "PDM_BUILD_SCM_VERSION"), version)
-        command = ["build", "--wheel", "--out-dir", str(folder), str(source)]
+        command = ["build", "--no-sources", "--wheel", "--out-dir", str(folder), str(source)]
         self.uv.run_building(*command, problem=f"cannot build a wheel of {label}", variables=variables)
         (wheel,) = folder.glob("*.whl")
         return wheel
