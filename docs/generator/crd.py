@@ -67,7 +67,9 @@ def _briefly_described(node: Schema, path: str) -> dict[str, Any]:
     """Shorten the descriptions in the status, since `kubectl apply` keeps the whole CRD in one annotation."""
     brief = dict(node)
     is_packed = any(f"{path}.".startswith(f".{field}.") for field in PACKED)
-    if "description" in node:
+    if any(path.startswith(f".{field}.") for field in PACKED):  # only the outermost packed field is described
+        brief.pop("description", None)
+    elif "description" in node:
         first_sentence, *_ = re.split(r"(?<=\.) (?=[A-Z])", node["description"])
         brief["description"] = "Packed." if is_packed else first_sentence
     if "items" in node:

@@ -85,6 +85,10 @@ WARNINGS: Final = {
             "A round has gone on without a [frozen client](../concepts/reliability.md#frozen-clients), as "
             "`roundPolicy.onSilence: LeaveOut` allows."
         ),
+        "RoundNotCompared": (
+            "A round was evaluated by other clients than the best model, or not at all, so the two [were not compared]"
+            "(../training/jobs.md#which-rounds-are-compared). The message names the last such round."
+        ),
         "RarelyCounted": (
             "Clients are selected, but their updates [hardly ever count](../operate/monitoring.md#clients-that-never-"
             "count). The warning is withdrawn if they catch up."

@@ -79,6 +79,8 @@ ALLOWED = (
     Change(after={"rounds": 9}),
     Change(after={"rounds": 1}),
     Change(after={"objective": None}),
+    Change(after={"objective": {"metric": "loss", "mode": "Min"}, "stop": {"patienceRounds": 3}}),
+    Change(before={"objective": {"metric": "loss", "mode": "Min"}}, after={"objective": None}),
     Change(before={"objective": {"metric": "loss", "mode": "Min"}}, after={"stop": {"target": 0.5}}),
     Change(before={"stop": {"minDelta": 0.5}}, after={"stop": None}),
     Change(after={"serve": {"replicas": 1}}),
@@ -252,10 +254,6 @@ REFUSED = (
     Change(
         after={"lateJoiners": "Refuse"},
         refused='spec.lateJoiners: cannot be changed ("Accept" before, "Refuse" now)',
-    ),
-    Change(
-        after={"objective": {"metric": "loss", "mode": "Min"}},
-        refused="spec.objective: cannot be changed (not given before, a mapping now)",
     ),
     Change(
         after={"aggregator": {"replicas": 3}}, refused="spec.aggregator.replicas: cannot be changed (1 before, 3 now)"

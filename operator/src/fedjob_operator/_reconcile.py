@@ -21,6 +21,7 @@ from datetime import datetime
 
 from fedjob_operator._api.resolve import sites_of
 from fedjob_operator._api.status import FederatedJobStatus, has_ended
+from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
 from fedjob_operator._build.job_scope import analysis_of, pins_of
@@ -76,6 +77,10 @@ QUIET_SECONDS = 1800.0
 """Time without a takeover after which the pause starts over."""
 CLOCK_SECONDS = 0.001
 """Shortest wait; timers are not more precise."""
+GLANCE_SECONDS = 1.0
+"""Interval at which the loop reads the clock during a round."""
+STANDSTILL_SECONDS = 3.0
+"""A longer time between two readings is a pause, as after Ctrl-Z or a laptop's sleep. Time limits then begin anew."""
 KNOWN_VERSIONS = 32
 """Number of recent resource versions that the loop remembers, to tell its own writes from those of others."""
 STALE = "the API server returned an outdated version"
@@ -143,6 +148,7 @@ class Reconciler:
         self._reported_version: str | None = None
         """Version in the last call of `changed` that no pass has looked at yet."""
         self._last_write: float | None = None
+        self._last_glance = self.clock()
         self._scope: JobScope | None = None
         self._scope_inputs: object = None
         """The values from which `_scope` was built."""
@@ -208,7 +214,7 @@ class Reconciler:
                 return None
 
             started = loop.time()
-            now = self.clock()
+            now = self._glance()
             seen = self._observe(job)
             decision = decide(job, seen, now, platform=self.platform)
             self._performer.start(job, decision.actions)
@@ -235,6 +241,14 @@ class Reconciler:
                 return job
             self.contend(decision.contender)
             await self._wait(decision, now, held_back)
+
+    def _glance(self) -> datetime:
+        """Return the time, and note whether this process has stood still."""
+        now = self.clock()
+        if (now - self._last_glance).total_seconds() > STANDSTILL_SECONDS:
+            self._observations.update(continued_at=now)
+        self._last_glance = now
+        return now
 
     def _observe(self, job: FederatedJob) -> Observed:
         """Return the known state of the job's pods and programs, without calling any of them."""
@@ -419,4 +433,10 @@ class Reconciler:
             seconds = min(seconds, until_wake_up)
         if held_back > 0.0:
             seconds = min(seconds, held_back)
-        await wait_while(lambda: not self._woken.is_set(), self._woken, seconds)
+        loop = asyncio.get_running_loop()
+        end = loop.time() + seconds
+        in_round = decision.status.current_round is not None and not decision.status.holds(ConditionType.SUSPENDED)
+        while in_round and not self._woken.is_set() and end - loop.time() > GLANCE_SECONDS:
+            await wait_while(lambda: not self._woken.is_set(), self._woken, GLANCE_SECONDS)
+            self._glance()
+        await wait_while(lambda: not self._woken.is_set(), self._woken, max(end - loop.time(), 0.0))

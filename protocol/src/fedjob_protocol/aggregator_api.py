@@ -20,6 +20,7 @@ from fedjob_protocol._numerics.sums import NamedSums
 from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol._privacy.secure_api import Roster
 from fedjob_protocol._privacy.settings import Privacy, Spending
+from fedjob_protocol._records.basis import Basis
 from fedjob_protocol._records.edits import MAX_EDITS, Edit
 from fedjob_protocol._records.local_baseline import Baseline
 from fedjob_protocol._records.model_signature import Meaning, Witness
@@ -507,6 +508,7 @@ class EvaluationReport(Message):
     examples: int | None = Field(default=None, ge=0)
     best: bool = False
     """True if the model is the best so far; its checkpoint is kept."""
+    basis: Basis | None = Field(default=None, exclude_if=is_absent)
     problem: ShortText | None = None
     clients: tuple[ClientEvaluation, ...] = Field(default=(), max_length=MAX_CLIENT_EVALUATIONS)
     """Results of up to 1,000 clients, if clients evaluate."""
@@ -563,6 +565,8 @@ class RoundRecord(Answer):
     spread: dict[str, Spread] = Field(default_factory=dict)
     """Distribution over the clients, by metric."""
     best: bool = False
+    basis: Basis | None = Field(default=None, exclude_if=is_absent)
+    """What the evaluation rests on, if it has measured the model."""
     is_kept: bool = Field(default=False, exclude_if=is_absent)
     """True if the model stays on the volume, as ``keepEveryRounds`` asks."""
     fingerprint: dict[str, str] = Field(default_factory=dict)
@@ -595,6 +599,8 @@ class RoundRecord(Answer):
     """In round 0: the data and code with which the sites have answered the survey."""
     discrepancies: dict[Line, tuple[int, ...]] | None = Field(default=None, exclude_if=is_absent)
     """For ``DataChanged``, ``CodeChanged`` and ``CodeDiffers``: the first 11 such clients, up to this round."""
+    has_new_inputs: bool = Field(default=False, exclude_if=is_absent)
+    """True if a contributor has other data or code than at its last contribution."""
     meanings: tuple[Witness, ...] | None = Field(default=None, exclude_if=is_absent)
     """The classes and bases of the contributors up to this round, which agree; equal ones are listed once."""
     lost_state: tuple[int, ...] | None = Field(default=None, exclude_if=is_absent)

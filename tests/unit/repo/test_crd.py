@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from fedjob_operator._api.packed_status import PACKED
 from tests.support.repository import ROOT
 
 MAX_BYTES = 200 * 1024
@@ -38,8 +39,10 @@ def test_the_crd_is_small_enough_for_client_side_apply(crd):
     assert len(text) + 5 * escapes < MAX_BYTES
 
 
-def test_every_field_is_described(nodes):
-    assert [path for path, node in nodes.items() if not path.endswith("[]") and not node.get("description")] == []
+def test_every_field_is_described_unless_it_is_part_of_a_packed_one(nodes):
+    packed = tuple(f"status.{field}{separator}" for field in PACKED for separator in ".[")
+    fields = {path: node for path, node in nodes.items() if not path.endswith("[]") and not path.startswith(packed)}
+    assert [path for path, node in fields.items() if not node.get("description")] == []
 
 
 def test_every_string_and_list_is_bounded(nodes):

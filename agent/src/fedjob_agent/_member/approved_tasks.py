@@ -41,7 +41,7 @@ def task_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
     if task.round > mandate.analysis.rounds:
         yield f"round {task.round} is beyond the last one, {mandate.analysis.rounds}"
     if task.purpose is not Purpose.UPDATE:
-        compared_fields = {"question", "states", "is_extra"}
+        compared_fields = {"question", "states", "is_extra", "repeats"}
         yield from _statistic_problems(mandate, task)
     elif task.round > 0:
         compared_fields = {"destination", "config", "seeds", "must_read", "edited", "best_round", *_FIELDS_OF_SUMS}

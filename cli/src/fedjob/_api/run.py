@@ -167,7 +167,8 @@ class Run:
         """Read and verify a model: `"final"`, `"best"`, or the number of a round whose model is kept.
 
         Args:
-            checkpoint: The model to read. Default: the best one, which without an objective is the final one.
+            checkpoint: The model to read. Default: the job's result, which is the best model with an objective, and
+                otherwise the final one.
             client: Name or index of a client, for its [personal model](../training/personal-models.md).
             alone: With `client`: read the model that the client has trained alone, its local baseline.
             state_dir: With `client`: the client's state directory, such as a copy of its volume. Default: the directory

@@ -63,6 +63,8 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
         lines.append(
             f"best: round {result.round} is the result; --checkpoint final selects round {status.rounds.committed}"
         )
+    elif status.best and status.best.round != result.round and not status.best_by_objective:
+        lines.append(f"best: round {status.best.round} had the lowest loss; --checkpoint best selects it")
     page = f"page: {_command(folder, 'open')}"
     return [*lines, page, "next:", *_next_steps(job, folder, has_results=bool(results))]
 

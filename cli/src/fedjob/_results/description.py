@@ -399,11 +399,18 @@ def _needs_clients(job: FederatedJob) -> bool:
     return job.status.phase in WITH_CLIENTS and training_end(job.status) is None
 
 
+def _best(status: FederatedJobStatus) -> str:
+    if status.best is None:
+        return ""
+    title = "best" if status.best_by_objective else "lowest loss"
+    since = f", compared from round {status.choice.since} on" if status.choice and status.choice.since else ""
+    return f" ({title}: {rounded(status.best.value)} in round {status.best.round}{since})"
+
+
 def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
     """Return the lines of a description, each with its title; some are empty."""
     status = job.status
     summary = status.summary or Summary()
-    best = f" (best: {rounded(status.best.value)} in round {status.best.round})" if status.best else ""
     left = "" if described.seconds_left is None else f", about {timedelta(seconds=round(described.seconds_left))} left"
     lost = f"; lost: {client_list(job, status.clients.lost_indices)}" if status.clients.lost_indices else ""
     if silent := [entry.client for entry in status.clients.silent or ()]:
@@ -424,7 +431,7 @@ def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
         ("updates", f"rounded to {update_type}" if update_type else ""),
         ("rounds", f"{summary.rounds or rounds_text(job.spec, 0)}{left}"),
         *(("edit", line) for line in edit_lines(job)),
-        ("metric", summary.metric and f"{summary.metric}{best}"),
+        ("metric", summary.metric and f"{summary.metric}{_best(status)}"),
         ("initial", ", ".join(f"{metric.name} {rounded(metric.value)}" for metric in status.initial_metrics or ())),
         ("helped", baseline_line(job)),
         ("privacy", privacy_line(job)),

@@ -51,7 +51,7 @@ def code_folder(job: FederatedJob) -> Path:
 
 
 def choose_round(job: FederatedJob, which: str | None) -> int:
-    """Return the round of the model that ``best``, ``final`` or a number selects; by default, the best.
+    """Return the round of the model that ``best``, ``final`` or a number selects; by default, the job's result.
 
     Raises:
         FedjobError: If there is no such model.
@@ -60,6 +60,8 @@ def choose_round(job: FederatedJob, which: str | None) -> int:
     name = job.metadata.name
     if status.model is None:
         raise ResultError(f"job {name} has no model yet: it is {status.phase}")
+    if which == "best" and status.best and not status.best_by_objective:
+        return status.best.round
     if which is None or which == "best":
         if (result := resulting_model(job)) is None:
             raise ResultError(f"job {name} has diverged, so it has no result; the checkpoint final is its last model")

@@ -92,7 +92,7 @@ def _answer(
         if inputs.are_samples:
             other = option("--text" if examples_kind(job) == TEXTS else "--image")
             raise UsageError(f"use {option('--inputs')} or {other}; only local runs have held-out examples")
-        wants_default_model = which in (None, "best") and model is None
+        wants_default_model = (which is None or (which == "best" and job.spec.objective)) and model is None
         if job.spec.serve.replicas and wants_default_model:
             return _predict_on_server(ClusterJob(source.cluster, source.name), job, inputs)
     return _predict_here(source, job, inputs, choose_round(job, which) if model is None else model, code)

@@ -134,8 +134,6 @@ def _resume_notes(status: FederatedJobStatus) -> list[str]:
         return []
     if status.phase is Phase.WAITING_FOR_CLIENTS and "(given up)" in (status.message or ""):
         return ["note: to start the clients that are given up again, interrupt the run and resume it"]
-    if status.reason == Reason.EVALUATION_FAILED:
-        return ["note: to repeat the evaluation, or to go on without spec.stop, interrupt the run and resume it"]
     return []
 
 

@@ -19,7 +19,7 @@ from fedjob_protocol._policy.script_commands import processes_per_node
 
 ALWAYS: Final = re.compile(
     r"spec\.(?:suspend|rounds|inputs|stop|serve|activeDeadlineSeconds|startupDeadlineSeconds|ttlSecondsAfterFinished"
-    r"|roundPolicy\.deadlineSeconds|evaluation\.deadlineSeconds|aggregator\.storage\.keepEveryRounds"
+    r"|objective|roundPolicy\.deadlineSeconds|evaluation\.deadlineSeconds|aggregator\.storage\.keepEveryRounds"
     r"|clientGroups\[\d+\]\.external\.members|clientState|commonMetadata|results)"
 )
 """Fields that may be changed at any time, within limits."""
@@ -38,7 +38,7 @@ LOCATE_RECORDS: Final = re.compile(
     r"|clientGroups\[\d+\]\.(?:name|replicas|maxReplicas|clientsPerPod|data|external|volumeClaimTemplates))"
 )
 """Fields that decide which ledger of differential privacy covers a record."""
-_UNTIL_THE_END: Final = re.compile(r"spec\.(?:rounds|stop|clientGroups\[\d+\]\.external\.members)")
+_UNTIL_THE_END: Final = re.compile(r"spec\.(?:rounds|objective|stop|clientGroups\[\d+\]\.external\.members)")
 """The fields of `ALWAYS` that reports describe. After the training, they change only if it is continued."""
 _MEMBERS: Final = re.compile(r"spec\.clientGroups\[\d+\]\.external\.members")
 GROUPS: Final = "spec.clientGroups"

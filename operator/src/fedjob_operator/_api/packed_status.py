@@ -15,17 +15,17 @@ from fedjob_operator._api.types import ConditionType, Document
 
 PACKED: Final = frozenset(
     """
-    acceptedBy aggregator best.examples best.metrics clients.desired clients.lost clients.ready clients.replaced
+    acceptedBy aggregator best.examples best.metrics choice clients.desired clients.lost clients.ready clients.replaced
     code.architecture code.bytes code.failures code.inputsDigest code.isStored code.lock code.notes code.ordinal
     columns.model columns.notes columns.source correction currentRound.bootId currentRound.deadline currentRound.guests
-    currentRound.maxWeight currentRound.progress currentRound.repeats currentRound.reported currentRound.resample
-    currentRound.selected currentRound.startedAt currentRound.turns currentRound.wereSilent divergence edits
-    extendedAfter failedAttempts federation.admittedAt federation.analysis federation.approvedRounds federation.code
-    federation.continuedAt federation.hasReport federation.initFrom federation.isPublished federation.keys
-    federation.name givingWay.continuedAt gpus halfPlaced images initialDigest keptModels keyId lastImprovement
-    localBaseline modelSize origin participation podTallies recentRounds releasedAt results.failures
-    results.ordinal results.specDigest results.trainingEnd secureSum serving.model startup stoppedPods survey.classNames
-    survey.classes survey.clients survey.dataSet survey.digest survey.notes suspendedSeconds term utilization
+    currentRound.maxWeight currentRound.progress currentRound.reevaluation currentRound.repeats currentRound.reported
+    currentRound.resample currentRound.selected currentRound.startedAt currentRound.turns currentRound.wereSilent
+    divergence edits extendedAfter failedAttempts federation.admittedAt federation.analysis federation.approvedRounds
+    federation.code federation.continuedAt federation.hasReport federation.initFrom federation.isPublished
+    federation.keys federation.name givingWay.continuedAt gpus halfPlaced images initialDigest keptModels keyId
+    lastImprovement localBaseline modelSize origin participation podTallies recentRounds releasedAt results.failures
+    results.ordinal results.specDigest results.trainingEnd secureSum serving.model startup stoppedPods survey.classes
+    survey.classNames survey.clients survey.dataSet survey.digest survey.notes suspendedSeconds term utilization
     volume.claims volume.jobUid volume.recovery
     """.split()  # noqa: SIM905 - as a list, it would take a hundred lines
 )

@@ -191,8 +191,8 @@ class RoundPolicy(Message):
     deadline_seconds: Seconds = 3600
     """Time limit of an attempt in seconds, once its participants are ready. Default 3600."""
     max_attempts: Annotated[int, Whole(1, 1000)] = 3
-    """Attempts at a round before onQuorumLoss applies. Each selects new participants, except after an exception in a
-    client: then the same participants try again after 10 s, then 60 s. Default 3."""
+    """Attempts at a round or its evaluation before onQuorumLoss applies. Each selects new participants, except after an
+    exception: then the same participants try again after 10 s, then 60 s. Default 3."""
     on_quorum_loss: OnQuorumLoss = OnQuorumLoss.WAIT
     """Action after maxAttempts: Wait (until enough clients are back) or Fail. Default Wait."""
     on_silence: OnSilence | None = Field(default=None, exclude_if=is_absent)
@@ -373,8 +373,8 @@ class Evaluation(Message):
     empty list disables evaluation. Default Evaluator; if only the clients have tables, or the first group has several
     nodes, they evaluate instead."""
     deadline_seconds: Seconds = 600
-    """Time limit of an evaluation in seconds. After that, training continues unless `stop` needs the result. With
-    clientPods PerRound, clients evaluate in turns, and the time starts again with each turn. Default 600."""
+    """Time limit of an evaluation in seconds. After that, training continues unless the `objective` needs the result.
+    With clientPods PerRound, clients evaluate in turns, and the time starts again with each turn. Default 600."""
     data: DataOverride | None = None
     """Data of the evaluator. Default: the held-out part of `spec.data`."""
     gpus: Annotated[int, Whole(0, 64)] = 0
@@ -532,7 +532,7 @@ class FederatedJobSpec(Message):
     """Evaluation of models. Default: by an evaluator after every round."""
     objective: Objective | None = None
     """The metric to optimize. It determines the best model, which is the job's result, and from which training restarts
-    once if it diverges. Default: the result is the newest model."""
+    once if it diverges. Default: the result is the newest model, and the one with the lowest loss is kept too."""
     stop: Stop | None = None
     """Conditions to stop before the last round; require an objective. Default: none."""
     suspend: Bool = False

@@ -16,6 +16,7 @@ from fedjob_operator._api.status_edits import Restart
 from fedjob_operator._api.status_models import (
     BaselineStatus,
     BestModel,
+    Choice,
     CommittedModel,
     Divergence,
     KeptVolume,
@@ -183,7 +184,9 @@ class FederatedJobStatus(Answer):
     local_baseline: BaselineStatus | None = Field(default=None, exclude_if=is_absent)
     """With `training.localBaseline`: whether federating has helped."""
     best: BestModel | None = None
-    """The best model by the objective."""
+    """The best model by the objective. Without one, that with the lowest loss, which is kept but not the result."""
+    choice: Choice | None = Field(default=None, exclude_if=is_absent)
+    """The rounds among which the best model is chosen."""
     last_improvement: BestModel | None = None
     """The last model that improved by more than stop.minDelta; stop.patienceRounds count from there."""
     divergence: Divergence | None = None
@@ -249,6 +252,12 @@ class FederatedJobStatus(Answer):
         """The round that began from the best model after a divergence, if any."""
         return self.divergence.recovery if self.divergence else None
 
+    @property
+    def best_by_objective(self) -> BestModel | None:
+        """The best model, unless it is only kept for its loss."""
+        basis = self.choice.basis if self.choice else None
+        return None if basis and basis.mode is None else self.best
+
     def condition(self, kind: str) -> Condition | None:
         """Return the condition of a type, if there is one."""
         return next((item for item in self.conditions if item.type == kind), None)
@@ -273,7 +282,8 @@ def has_opened_round_1(status: FederatedJobStatus) -> bool:
 
 def resulting_metrics(status: FederatedJobStatus) -> tuple[Metric, ...]:
     """Return the metrics of the job's result, or while it trains, those of the last evaluation."""
-    of_best = status.best.metrics if status.best and status.completion_time else None
+    best = status.best_by_objective
+    of_best = best.metrics if best and status.completion_time else None
     return of_best or status.metrics
 
 

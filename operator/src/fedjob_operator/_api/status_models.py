@@ -19,6 +19,7 @@ from fedjob_operator._api.types import (
     Text,
     Time,
 )
+from fedjob_protocol._records.basis import Basis
 from fedjob_protocol._tables.csv_columns import CsvColumns
 from fedjob_protocol.wire import MAX_METRICS, Answer, Identifier, Number, Path, Whole
 
@@ -52,18 +53,35 @@ class BaselineStatus(Answer):
 
 
 class BestModel(Answer):
-    """The best model by the objective."""
+    """The best model by the objective, or else by the loss."""
 
     round: RoundNumber
     """Round of the model."""
     value: Number
-    """Value of the objective's metric."""
+    """Value of that metric."""
     examples: Counter | None = None
-    """The examples behind the value, if some clients may be missing. A round with more replaces this one."""
+    """From releases up to 0.6: the examples behind the value, if clients may have been missing."""
     metrics: tuple[Metric, ...] | None = Field(default=None, max_length=MAX_METRICS)
     """All metrics of the best model."""
     digest: Digest
     """Digest of its checkpoint."""
+
+
+class Choice(Answer):
+    """State of the choice of the best model. Only figures of the same clients, data and code are compared."""
+
+    basis: Basis | None = None
+    """What the compared figures rest on."""
+    since: RoundNumber | None = None
+    """The round with which the choice has begun anew, if it has."""
+    compared: RoundNumber = 0
+    """The last round that was compared."""
+    skipped: Counter = 0
+    """Rounds since the last improvement that could not be compared. `stop.patienceRounds` does not count them."""
+    answered: Counter | None = None
+    """Number of clients that have measured the last evaluated round."""
+    is_outdated: Bool = False
+    """True if the choice begins anew with the next figure."""
 
 
 class CommittedModel(Answer):

@@ -114,6 +114,15 @@ class Guests(Answer):
     """Indices of the participants, ascending."""
 
 
+class Reevaluation(Answer):
+    """A further attempt at the evaluation of a committed round."""
+
+    repeats: Amount
+    """Number of earlier attempts, which maxAttempts limits."""
+    started_at: Time
+    """Start of this attempt."""
+
+
 class CurrentRound(Answer):
     """The current round. The operator records it here before it calls the aggregator or the clients."""
 
@@ -143,6 +152,8 @@ class CurrentRound(Answer):
     """Indices of the pods and external clients that have been silent during this round, ascending."""
     reported: NumClients = 0
     """Number of verified reports."""
+    reevaluation: Reevaluation | None = Field(default=None, exclude_if=is_absent)
+    """Set once the round's evaluation has failed and is repeated."""
     turns: Turns | None = None
     """With clientPods PerRound: the progress of the survey, or of the evaluation by clients."""
     progress: RoundProgress | None = Field(default=None, exclude_if=is_absent)

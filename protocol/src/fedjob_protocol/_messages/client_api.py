@@ -17,6 +17,7 @@ from fedjob_protocol._privacy.secure_api import Identity
 from fedjob_protocol._privacy.settings import MAX_PARTIES
 from fedjob_protocol._records.local_baseline import Baseline
 from fedjob_protocol._records.model_signature import Meaning
+from fedjob_protocol._records.provenance import Provenance
 from fedjob_protocol._tables.csv_columns import CsvColumns, Names
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, LabelCounts, ModelReference
 from fedjob_protocol.config import DataConfig
@@ -131,6 +132,8 @@ class EvaluationView(Answer):
     """Sums for metrics over the examples of all clients, such as `rows`, `loss` and `correct`."""
     meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
     """The classes of the held-out examples, and the base."""
+    provenance: Provenance | None = Field(default=None, exclude_if=is_absent)
+    """The fingerprint of the trainer's code; from the evaluator, also that of its files."""
     baseline: Baseline | None = Field(default=None, exclude_if=is_absent)
     """With ``training.localBaseline``: the comparison with the model that the client has trained alone."""
 

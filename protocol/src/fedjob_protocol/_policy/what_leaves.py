@@ -661,7 +661,7 @@ _ANY_TIME: Final = OutputGroup[JobAtSite](
             lines=_mask_seed,
         ),
         Output(
-            name="`survey`, and each round",
+            name="`survey`, each round, and `evaluate`",
             content=(
                 "The client sends [fingerprints](what-leaves.md#fingerprints-of-data-and-code) of your files and of "
                 "any trainer or algorithm that is not built in, and whether the files have changed."

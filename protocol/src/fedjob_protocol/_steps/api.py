@@ -65,6 +65,8 @@ class StepTask(Message):
     is_extra: bool = False
     """For an evaluation that a job with the same models may lack, so that it leaves no state: that of round 0, and one
     that is due only since its round is the last."""
+    repeats: int = Field(default=0, ge=0, exclude_if=lambda number: not number)
+    """For an evaluation without masks: the number of earlier attempts. With a new one, failed clients try again."""
     guests: dict[ClientIndex, int | None] | None = Field(default=None, max_length=MAX_PARTICIPANTS)
     """Set if the hosts of a group share the round: the clients of other hosts, each with the number of examples that it
     has there. A further request in the same attempt may then add clients."""

@@ -26,7 +26,7 @@ def tree_methods(
     preparation = results.preparation
     assert preparation is not None
     optimism = []
-    is_chosen_by_metric = bool(results.job.status.best)
+    is_chosen_by_metric = bool(results.job.status.best_by_objective)
     if is_chosen_by_metric:
         optimism.append("These rows also chose the number of trees, so the metrics are slightly optimistic.")
     sentences = [

@@ -72,7 +72,7 @@ CHECKPOINT = click.option(
     "--checkpoint",
     "which",
     metavar="best|final|N",
-    help="Model to use: the best, the newest, or the model of round N.  [default: best]",
+    help="Model to use: the best, the newest, or the model of round N.  [default: the job's result]",
 )
 
 Function = TypeVar("Function", bound=Callable[..., None])

@@ -245,6 +245,7 @@ def _evaluate(state: State, event: Evaluate) -> Step:
             "evaluation_examples": evaluation.examples,
             "evaluation_problem": evaluation.problem,
             "best": evaluation.best,
+            "basis": evaluation.basis,
             "client_evaluations": list(evaluation.clients),
             "spread": dict(evaluation.spread),
             "sums": evaluation.sums,

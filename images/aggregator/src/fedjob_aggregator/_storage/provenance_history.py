@@ -29,6 +29,14 @@ class ProvenanceHistory:
         self._new_code: dict[int, None] = {}
         self._edited: dict[int, None] = {}
         """The clients whose files have changed after they were read."""
+        self._latest: dict[tuple[int, str], str] = {}
+        """The newest fingerprints, by client and scope."""
+        self._changed_in: int | None = None
+
+    @property
+    def has_new_inputs(self) -> bool:
+        """True if a contributor in the last call of `discrepancies` had other data or code than the time before."""
+        return self._changed_in == self._next_round
 
     @property
     def with_other_data(self) -> Collection[int]:
@@ -59,8 +67,9 @@ class ProvenanceHistory:
     def _note_round(self, contributors: Iterable[Contribution]) -> None:
         for item in sorted(contributors, key=lambda item: item.client):
             self._note(item.client, item)
-            if Notice.DATA_CHANGED in (item.notices or ()):
+            if Notice.DATA_CHANGED in (item.notices or ()) and item.client not in self._edited:
                 self._edited[item.client] = None
+                self._changed_in = self._next_round
 
     def _note(self, client: int, reported: Provenance) -> None:
         """Remember a client's first fingerprints, and mark it if later ones differ."""
@@ -75,6 +84,9 @@ class ProvenanceHistory:
             first_fingerprint = first_by_client.setdefault(client, fingerprint)
             if fingerprint != first_fingerprint:
                 changed_clients[client] = None
+            if self._latest.get((client, scope_of(fingerprint)), fingerprint) != fingerprint:
+                self._changed_in = self._next_round
+            self._latest[client, scope_of(fingerprint)] = fingerprint
 
     def _with_other_code(self) -> Iterator[int]:
         """Yield the clients that began with another version of a class than most did; without a majority, all."""

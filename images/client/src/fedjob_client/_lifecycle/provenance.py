@@ -66,6 +66,8 @@ class ProvenanceTracker:
         self._is_member = bool(settings.server_urls)
         self._is_private = bool(config.privacy and config.privacy.differential)
         self._roots = _data_paths(data) if config.role is Role.TRAINER and of_data else []
+        if config.role is Role.EVALUATOR:  # caches in a folder would look like new data after its restart
+            self._roots = [path for path in _data_paths(data) if path.is_file()]
         self._test_roots = set(self._roots[1:]).difference(self._roots[:1])
         # Existing files are hashed at once. Anything else waits for `settle`, because a trainer may download its
         # data, or fill a folder with caches, while it is created.
@@ -173,6 +175,8 @@ class ProvenanceTracker:
         config = self._config
         if self._is_member:  # unlike a manifest, a policy can change during the job
             digest = sha256(digest + pformat(_reading_rules(config)).encode()).digest()
+        if config.role is Role.EVALUATOR:  # its data are the job's own, and it has no folder for a key
+            return _fingerprint(scope=b"evaluator", value=config.job_uid.encode() + digest)
         owner = "member" if self._is_member else f"client-{config.index}"
         if self._is_private:  # a changed fingerprint would reveal that a row was corrected, so compare locally
             start = f"{config.job_uid}-{config.restart}" if config.restart else config.job_uid

@@ -21,7 +21,9 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import NON_FINITE_METRICS, EvaluationState, EvaluationView
 from fedjob_protocol._numerics.scores import pooled_metrics
 from fedjob_protocol._numerics.sums import to_fixed
+from fedjob_protocol._records.provenance import Provenance
 from fedjob_protocol._steps.api import StepTask
+from fedjob_protocol.config import Role
 
 
 def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: StepTask) -> EvaluationView:
@@ -46,7 +48,16 @@ def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: St
         message=NON_FINITE_METRICS + ", ".join(not_finite) if not_finite else None,
         sums=_sums(job, site),
         meaning=meaning,
+        provenance=_provenance(job),
     )
+
+
+def _provenance(job: Loaded) -> Provenance | None:
+    """Return the fingerprints on which the metrics depend. The aggregator compares those of a client's data."""
+    told = job.provenance.told
+    data = told.data_fingerprint if job.config.role is Role.EVALUATOR else None
+    code = told.trainer_fingerprint
+    return Provenance(data_fingerprint=data, trainer_fingerprint=code) if data or code else None
 
 
 def held_out_examples(trainer: Trainer) -> int | None:

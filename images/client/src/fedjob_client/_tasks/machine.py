@@ -68,9 +68,9 @@ class Task:
 
     @property
     def attempt(self) -> int | None:
-        """The operator's attempt; a statistic without masks has none."""
+        """The operator's attempt; a statistic without masks has none until it is repeated."""
         target = self.posted.destination
-        return target.attempt if target else self.posted.masked_attempt
+        return target.attempt if target else self.posted.masked_attempt or self.posted.repeats or None
 
     @property
     def address(self) -> object:

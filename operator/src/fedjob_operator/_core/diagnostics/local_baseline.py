@@ -57,7 +57,7 @@ def baseline_after(job: FederatedJob, before: BaselineStatus | None, record: Rou
         return BaselineStatus(round=record.round, message=AT_THE_SITES) if record.expects_evaluation else before
     before = before or BaselineStatus(round=record.round, message="no round is evaluated yet")
     restarted = tuple(sorted({*before.restarted, *(record.lost_state or ())}))[:MAX_RESTARTED]
-    is_outdone = job.status.best is not None and not record.best  # the summary is about the job's result
+    is_outdone = job.status.best_by_objective is not None and not record.best  # the summary is about the job's result
     if not record.expects_evaluation or is_outdone:
         return before.model_copy(update={"restarted": restarted})
     findings = {}

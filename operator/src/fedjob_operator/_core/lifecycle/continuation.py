@@ -19,6 +19,7 @@ from fedjob_operator._core.state.conditions import aggregator_status, failed, fi
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.sites import with_sites
 from fedjob_operator._core.steps.adoption import adopted
+from fedjob_operator._core.steps.choice import after_edit
 from fedjob_operator._core.steps.convergence import completed, concluded
 from fedjob_operator._core.steps.divergence import diverges, recovered
 from fedjob_operator._core.steps.stopping import completion
@@ -116,7 +117,7 @@ def _with_recovery(
     began after a divergence counts too.
     """
     is_recorded = volume.recovery is not None and volume.recovery.round == number
-    is_implied = has_begun and diverges(status) and status.best is not None
+    is_implied = has_begun and diverges(status) and status.best_by_objective is not None
     if is_recorded or is_implied:
         return recovered(status, number=number, newest=True) or status
     return status
@@ -128,7 +129,7 @@ def _ended(context: Context, status: FederatedJobStatus, last: RoundRecord | Non
         conclusion = concluded(context, status, last)  # an algorithm may end its job itself, as at convergence
         if is_finished(conclusion):
             return conclusion
-    if done := completion(context.job.next_spec, status):
+    if done := completion(context.job.next_spec, after_edit(context.job, status, context.job.next_spec)):
         return completed(context, status, *done)
     if context.spec.aggregator.storage.read_only:
         message = f"this job only reads a volume, whose training ended after round {status.rounds.committed}"

@@ -27,6 +27,7 @@ from fedjob_operator._core.scheduling.selection import draw
 from fedjob_operator._core.state.clients import external_groups, groups_of, wanted_clients, wanted_pods
 from fedjob_operator._core.state.conditions import is_suspended
 from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.steps.choice import after_edit
 from fedjob_operator._core.steps.secure_sums import sealed_clients
 from fedjob_operator._core.steps.stopping import completion
 from fedjob_protocol._privacy.secure_api import Purpose
@@ -66,7 +67,8 @@ def needs_aggregator(job: FederatedJob) -> bool:
 
 def _goes_on(job: FederatedJob, status: FederatedJobStatus) -> bool:
     """Return whether a round may follow. A job that ends must describe the spec with which it has trained."""
-    return completion(job.spec, status) is None or completion(job.next_spec, status) is None
+    edited = after_edit(job, status, job.next_spec)
+    return completion(job.spec, status) is None or completion(job.next_spec, edited) is None
 
 
 def awaits_edit(context: Context, status: FederatedJobStatus) -> bool:

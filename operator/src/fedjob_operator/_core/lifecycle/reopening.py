@@ -26,6 +26,7 @@ from fedjob_operator._core.state.conditions import TERMINAL, describe, is_finish
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import MAX_MESSAGE
 from fedjob_operator._core.state.sites import with_federation
+from fedjob_operator._core.steps.choice import after_edit
 from fedjob_operator._core.steps.divergence import final_divergence, may_recover
 from fedjob_operator._core.steps.stopping import completion
 from fedjob_operator._validation.changes import immutable_changes
@@ -59,6 +60,7 @@ def obstacle(status: FederatedJobStatus, spec: FederatedJobSpec) -> str | None:
         return _limit(status, spec)
     # A failure that has judged a committed round would not be found again, so the job could end as Complete.
     was_interrupted = status.failed_round is not None or status.start_time is None or reason in _INTERRUPTIONS
+    was_interrupted |= reason == Reason.EVALUATION_FAILED and status.rounds.committed > 0
     if has_failed and was_interrupted and reason not in _FINAL:
         return None
     return f"it has ended with {reason}, which is final; start a new job"
@@ -72,7 +74,10 @@ def _has_ended_too_soon(status: FederatedJobStatus, spec: FederatedJobSpec) -> b
 
 def edit_obstacle(job: FederatedJob, spec: FederatedJobSpec) -> str | None:
     """Return the `obstacle` of a job that gets another spec. One that starts over leaves its end behind."""
-    return None if starts_over(job, spec) and not project_of(job.spec) else obstacle(job.status, spec)
+    if starts_over(job, spec) and not project_of(job.spec):
+        return None
+    has_stopped_early = (training_end(job.status) or job.status).reason in _EARLY_STOPS
+    return obstacle(after_edit(job, job.status, spec) if has_stopped_early else job.status, spec)
 
 
 def starts_over(job: FederatedJob, spec: FederatedJobSpec) -> bool:
@@ -169,7 +174,8 @@ def reopened(context: Context) -> FederatedJobStatus:
     before = context.status
     end = training_end(before)
     ended_at = end.ended_at if end else before.completion_time
-    interrupted = before.failed_round.model_copy(update={"repeats": 0}) if before.failed_round else None
+    untried = {"repeats": 0, "reevaluation": None}
+    interrupted = before.failed_round.model_copy(update=untried) if before.failed_round else None
     update: dict[str, object] = {
         "conditions": tuple(condition for condition in before.conditions if condition.type not in TERMINAL),
         "completion_time": None,

@@ -57,7 +57,8 @@ def last_progress(context: Context, *others: datetime | None) -> datetime:
     since = current.turns.since if current and current.turns else None
     continued = context.status.federation.continued_at if context.status.federation else None
     returned = context.status.giving_way.continued_at if context.status.giving_way else None
-    return max(filter(None, (since, continued, returned, context.seen.began_at, context.leader.since, *others)))
+    of_operator = (context.seen.began_at, context.seen.continued_at)
+    return max(filter(None, (since, continued, returned, *of_operator, context.leader.since, *others)))
 
 
 def _demand(

@@ -300,7 +300,7 @@ class AskClients(Call):
         # The URL changes when the aggregator restarts, and the last call may be stuck on the old one.
         task = self.task
         url = task.origin and task.origin.model_url
-        return f"ask/{self.pod.incarnation}/{task.purpose}/{task.round}/{task.masked_attempt}/{url}"
+        return f"ask/{self.pod.incarnation}/{task.purpose}/{task.round}/{task.masked_attempt or task.repeats}/{url}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -341,6 +341,8 @@ class Observed:
 
     began_at: datetime | None = None
     """Time at which this process began to observe the job; ``None`` if that does not matter."""
+    continued_at: datetime | None = None
+    """Last time at which this process went on after it had stood still, or after its clock had jumped."""
     has_rival: bool = False
     """True if another operator drives the job, too."""
     is_stopped: bool = False

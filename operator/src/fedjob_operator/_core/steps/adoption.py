@@ -6,13 +6,12 @@ best model so far, and the spent privacy budget.
 """
 
 from collections.abc import Mapping
-from functools import partial
 from typing import Final
 
 from fedjob_operator._api.kept_models import with_kept_model
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus
-from fedjob_operator._api.status_models import BestModel, CommittedModel, Metric
+from fedjob_operator._api.status_models import CommittedModel, Metric
 from fedjob_operator._api.status_rounds import (
     MAX_CONTRIBUTORS,
     MAX_JUDGEMENTS,
@@ -28,9 +27,10 @@ from fedjob_operator._core.diagnostics.utilization import utilization_after
 from fedjob_operator._core.state.clients import client_title
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.steps.budget import spent_after, with_restart_warning
-from fedjob_operator._core.steps.divergence import watched
+from fedjob_operator._core.steps.choice import with_choice
+from fedjob_operator._core.steps.divergence import comparable, watched
 from fedjob_operator._core.steps.participation import with_participation
-from fedjob_operator._core.steps.stopping import improves, is_partial, may_be_best, usable_metrics
+from fedjob_operator._core.steps.stopping import usable_metrics
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._records.edits import MAX_EDITS, Edit
 from fedjob_protocol.aggregator_api import Judgement, RoundRecord, checkpoint_name
@@ -44,10 +44,10 @@ MAX_NUMBERS: Final = 4
 
 def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
     """Return the status with a committed and evaluated round, and without a current one."""
-    status = context.status
     spec = context.spec
     metrics = usable_metrics(spec, record.metrics or {})
-    problem = record.evaluation_problem or missing_objective(spec, record)
+    status = with_choice(spec, context.status, record, metrics)
+    problem = record.evaluation_problem or missing_objective(spec, metrics)
     not_finite = non_finite_loss(spec, record, lambda client: client_title(context.job, client))
     if record.round == 0 and not record.overflow:  # no training has diverged; `problem` names the metric
         not_finite = None
@@ -63,7 +63,7 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
         "failed_attempts": 0,
         "warnings": with_warnings(context.job, earlier_warnings, record) or None,
         "local_baseline": baseline_after(context.job, status.local_baseline, record),
-        "divergence": watched(spec, status.divergence, record),
+        "divergence": watched(spec, *comparable(spec, context.status, record)),
         "privacy": spent_after(spec, status.privacy, record),
         "utilization": utilization_after(context, record),
         "edits": _edits_after(status.edits or (), record) or None,
@@ -76,16 +76,6 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
         update["metrics"] = row.metrics
         if record.round == 0:
             update["initial_metrics"] = row.metrics
-        if spec.objective and spec.objective.metric in metrics and may_be_best(status, record, problem):
-            examples = record.evaluation_examples if spec.model.exclude or is_partial(problem) else None
-            value = metrics[spec.objective.metric]
-            model = BestModel(round=record.round, value=value, digest=record.digest, examples=examples)
-            beats = partial(improves, spec, metrics, examples=record.evaluation_examples)
-            if beats(status.best):
-                update["best"] = model.model_copy(update={"metrics": row.metrics})
-            # Early stopping counts its patience from the last gain above minDelta, which may precede the best model.
-            if spec.stop and beats(status.last_improvement, min_delta=spec.stop.min_delta):
-                update["last_improvement"] = model
     status = with_participation(context, status.model_copy(update=update), record)
     return with_committed_size(context, status, record)
 
@@ -124,12 +114,9 @@ def _judged_client(judgement: Judgement) -> JudgedClient:
     return JudgedClient(client=judgement.client, verdict=judgement.verdict[:40], evidence=evidence)
 
 
-def missing_objective(spec: FederatedJobSpec, record: RoundRecord) -> str | None:
-    """Return a message if a complete evaluation lacks the objective's metric."""
-    if spec.objective is None or record.evaluation_problem or not record.metrics:
+def missing_objective(spec: FederatedJobSpec, metrics: Mapping[str, float]) -> str | None:
+    """Return a message if there are metrics, but not the objective's."""
+    if spec.objective is None or not metrics or spec.objective.metric in metrics:
         return None
-    wanted = spec.objective.metric
-    if wanted in record.metrics:
-        return None
-    names = sorted(record.metrics)
-    return f"spec.objective.metric is {wanted!r}, but the metrics are {shortened(names, MAX_NAMES)}"
+    names = shortened(sorted(metrics), MAX_NAMES)
+    return f"spec.objective.metric is {spec.objective.metric!r}, but the metrics are {names}"

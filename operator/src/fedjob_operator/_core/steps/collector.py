@@ -46,6 +46,8 @@ class Collected:
     """The clients that have neither answered nor failed, with or without a pod; none once a roster is fixed."""
     calls: tuple[AskClients, ...] = ()
     """The calls to the ready pods of the pending clients."""
+    has_roster: bool = False
+    """True if the parties of this attempt are fixed."""
     is_sealed: bool = False
     """True if no client can be left out any more."""
     is_revealed: bool = False
@@ -56,6 +58,15 @@ class Collected:
         """The clients that have answered or failed."""
         summed = (client for party in self.parties if party.ready for client in party.ready.examples)
         return {*self.values, *self.failures, *summed}
+
+    @property
+    def measured(self) -> set[int]:
+        """In an evaluation: the clients that have answered, and have examples."""
+        counts = {client: view.examples for client, view in self.values.items()}
+        counts |= {
+            client: count for party in self.parties if party.ready for client, count in party.ready.examples.items()
+        }
+        return {client for client, count in counts.items() if count != 0}
 
 
 @dataclass(frozen=True)
@@ -112,6 +123,7 @@ class Collector(Generic[QuestionT, ResultT]):
             failures={client: answer for client, answer in answers.items() if answer.value is None},
             pending=() if has_roster else pending,
             calls=() if has_roster else tuple(calls),
+            has_roster=has_roster,
             is_sealed=intent is not None and intent.seal is not None,
         )
 
@@ -164,6 +176,12 @@ class Collector(Generic[QuestionT, ResultT]):
     def _round(self) -> int:
         return self.state.model.round if self.state.model else 0
 
+    @property
+    def _repeats(self) -> int:
+        """The earlier attempts at an evaluation without masks. A secure sum counts its own."""
+        current = self.context.status.current_round
+        return current.reevaluation.repeats if current and current.reevaluation and not self.state.is_masked else 0
+
     def _task(self, attempt: int | None) -> StepTask:
         context = self.context
         model = self.state.model
@@ -177,6 +195,7 @@ class Collector(Generic[QuestionT, ResultT]):
             is_extra=self._round % context.spec.evaluation.period_rounds != 0
             or (model is not None and model.round == 0),
             masked_attempt=attempt,
+            repeats=self._repeats,
             question=self.state.question,
         )
 
@@ -206,6 +225,8 @@ class Collector(Generic[QuestionT, ResultT]):
         has_succeeded = reply.answer is not None and reply.answer.value is not None
         if self.statistic.measures_model and has_succeeded:
             return True
+        if reply.task and reply.task.repeats != self._repeats:
+            return False
         if self.role is PodRole.EVALUATOR:
             pod = pods.evaluator.pod if pods.evaluator else None
             return pod is not None and pod.incarnation == reply.incarnation
@@ -233,7 +254,7 @@ class Collector(Generic[QuestionT, ResultT]):
         if len(parties) < roster_size:
             return None
         failures = {index: reply.answer for index, reply in replies.items() if reply.answer}
-        return Collected(parties=parties, failures=failures, is_sealed=True, is_revealed=True)
+        return Collected(parties=parties, failures=failures, has_roster=True, is_sealed=True, is_revealed=True)
 
     def _replies_of_last_attempt(self) -> dict[int, Reply]:
         exchange = Exchange(purpose=self.statistic.purpose, round=self._round)

@@ -70,6 +70,8 @@ def completed(context: Context, status: FederatedJobStatus, reason: Reason, mess
         return failed(context, status, Reason.DIVERGED, divergence).status
     if ends_untrained(status):
         return failed(context, status, Reason.MODEL_UNCHANGED, UNTRAINED).status
+    if status.choice and status.choice.is_outdated:  # no figure shows that it is still the best
+        status = status.model_copy(update={"best": None})
     return finish(status, failed=False, reason=reason, message=message, now=context.now)
 
 

@@ -9,7 +9,6 @@ and `final_divergence` before it completes the job.
 """
 
 import math
-import re
 from statistics import median_low
 from typing import Final
 
@@ -19,6 +18,7 @@ from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_models import CommittedModel, Divergence, Recovery
 from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._core.state.clients import is_due
+from fedjob_operator._core.steps.choice import begins_anew, changes_clients, held_out_loss, is_skipped
 from fedjob_protocol._codes.metric_names import training_loss
 from fedjob_protocol._messages.client_api import non_finite_metrics
 from fedjob_protocol.aggregator_api import RoundRecord
@@ -32,8 +32,19 @@ DIVERGENCE_ROUNDS: Final = 3
 LEAST_LOSS: Final = 1e-3
 """Floor for the comparison: ten times a negligible loss is noise."""
 _TRAINING_LOSS: Final = "the clients' training loss"
-_HELD_OUT_LOSS: Final = re.compile(r"((eval|val|valid|validation|test)[_/])?loss")
-"""Other losses, such as a generator's, may well rise in a sound training."""
+
+
+def comparable(
+    spec: FederatedJobSpec, status: FederatedJobStatus, record: RoundRecord
+) -> tuple[Divergence | None, RoundRecord]:
+    """Return the state of divergence and a round's record, without the losses that cannot be compared."""
+    known = status.divergence
+    has_other_losses = changes_clients(record) and known is not None and known.metric == _TRAINING_LOSS
+    if record.metrics and is_skipped(spec, status, record):
+        record = record.model_copy(update={"metrics": None})
+    elif record.metrics and record.best and begins_anew(spec, status, record):
+        has_other_losses = True
+    return Divergence(recovery=known.recovery) if known and has_other_losses else known, record
 
 
 def watched(spec: FederatedJobSpec, before: Divergence | None, record: RoundRecord) -> Divergence | None:
@@ -60,13 +71,13 @@ def watched(spec: FederatedJobSpec, before: Divergence | None, record: RoundReco
 def _loss(spec: FederatedJobSpec, record: RoundRecord) -> tuple[str, float, float] | None:
     """Return the name and value of the loss to watch, and its factor: the evaluation's, or else the training's."""
     metrics = dict.fromkeys(non_finite_metrics(record.evaluation_problem), math.nan) | (record.metrics or {})
-    names = sorted(filter(_HELD_OUT_LOSS.fullmatch, metrics), key=len)
+    name = held_out_loss(metrics)
     if spec.objective and spec.objective.mode is ObjectiveMode.MIN and spec.objective.metric in metrics:
-        names = [spec.objective.metric]
+        name = spec.objective.metric
     period = spec.evaluation.period_rounds
     has_series = is_due(spec, period) and period < spec.rounds  # a single evaluation shows no rise
-    if names and has_series:
-        return names[0], metrics[names[0]], USELESS_FACTOR if metrics.get("r2", 0) < -1 else DIVERGENCE_FACTOR
+    if name and has_series:
+        return name, metrics[name], USELESS_FACTOR if metrics.get("r2", 0) < -1 else DIVERGENCE_FACTOR
     losses = [training_loss(update.metrics) for update in record.contributors if update.examples]
     told = [loss for loss in losses if loss is not None]
     if not told or (has_series and not record.metrics):
@@ -79,7 +90,7 @@ def final_divergence(spec: FederatedJobSpec, status: FederatedJobStatus) -> str 
     """Return why a job without further rounds has no sound result, if it has none."""
     if status.recent_rounds and (loss := status.recent_rounds[-1].not_finite):
         return f"{loss} is not finite in the last round"
-    best = status.best
+    best = status.best_by_objective
     # If no model has beaten the first, the training may have diverged from its beginning.
     has_result = best is not None and best.round > spec.evaluation.period_rounds
     is_too_high = status.divergence is not None and status.divergence.rounds > 0
@@ -111,7 +122,7 @@ def recovered(status: FederatedJobStatus, *, number: int, newest: bool = False) 
     """
     known = status.divergence or Divergence()
     fallback = status.model if newest else None
-    base = status.best or fallback
+    base = status.best_by_objective or fallback
     if known.recovery is not None or base is None:
         return None
     recovery = Recovery(round=number, base=CommittedModel(round=base.round, digest=base.digest))

@@ -137,7 +137,7 @@ def after_failure(context: Context, current: CurrentRound, cause: str, *, view: 
         failed_transfers = given_up(context.job, failures)
         if failed_transfers:  # the next attempt may take until its deadline, so show the cause first
             waiting = _pause(context, context.platform.retry_pause(retries=0), Reason.TRANSFER_FAILED, message)
-            if _is_pausing(waiting):
+            if is_pausing(waiting):
                 return waiting
         return _retry_with_others(context, status, current, failed_attempts)
 
@@ -174,13 +174,18 @@ def _retry_after_pause(
     context: Context, current: CurrentRound, failed_attempts: int, reason: Reason, cause: str
 ) -> Step:
     """Repeat the attempt after a pause: the cause of an exception may be temporary."""
-    pause = context.platform.retry_pause(current.repeats)
-    waiting = _pause(context, pause, reason, f"{cause}; trying again after {pause.total_seconds():g} s")
-    if _is_pausing(waiting):
+    waiting = pause_before_repeat(context, current.repeats, reason, cause)
+    if is_pausing(waiting):
         return waiting
     status = waiting.status.model_copy(update={"failed_attempts": failed_attempts})
     current = current.model_copy(update={"repeats": current.repeats + 1})
     return Step(status=repeat_attempt(context, status, current))
+
+
+def pause_before_repeat(context: Context, repeats: int, reason: Reason, cause: str) -> Step:
+    """Return the pause before a failed training or evaluation is repeated, given the number of earlier repeats."""
+    pause = context.platform.retry_pause(repeats)
+    return _pause(context, pause, reason, f"{cause}; trying again after {pause.total_seconds():g} s")
 
 
 def _pause(context: Context, pause: timedelta, reason: Reason, message: str) -> Step:
@@ -191,7 +196,8 @@ def _pause(context: Context, pause: timedelta, reason: Reason, message: str) -> 
     return Step(status=status, wake_at=due if context.now < due else None)
 
 
-def _is_pausing(step: Step) -> bool:
+def is_pausing(step: Step) -> bool:
+    """Return whether the pause of a step is not over yet."""
     return step.wake_at is not None
 
 
@@ -218,6 +224,6 @@ def _wait_for_quorum(context: Context, current: CurrentRound, failed_attempts: i
         message = message.removesuffix(f"; {missing_clients(context)}") + f"; {too_few_clients(context)}"
     pause = retry_delay(failed_attempts, context.spec.round_policy.max_attempts)
     waiting = _pause(context, pause, Reason.QUORUM_LOST, message)
-    if lacks_clients or _is_pausing(waiting):
+    if lacks_clients or is_pausing(waiting):
         return waiting
     return _retry_with_others(context, context.status, current, failed_attempts)

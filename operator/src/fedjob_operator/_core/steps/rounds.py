@@ -37,8 +37,9 @@ from fedjob_operator._core.state.conditions import departed_members, failed, pro
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import PodRole, PodView
 from fedjob_operator._core.steps.adoption import adopted, missing_objective
+from fedjob_operator._core.steps.choice import needs_figure
 from fedjob_operator._core.steps.convergence import concluded
-from fedjob_operator._core.steps.evaluation import evaluate
+from fedjob_operator._core.steps.evaluation import evaluate, unmeasured
 from fedjob_operator._core.steps.head_start import head_start
 from fedjob_operator._core.steps.hosts import by_pod, countings_ahead
 from fedjob_operator._core.steps.intents import attempt_title, repeat_attempt
@@ -54,7 +55,7 @@ from fedjob_operator._core.steps.tasks import failure_report, party_identities, 
 from fedjob_protocol._codes.errors import ErrorCode, shortened
 from fedjob_protocol._codes.reasons import NAMES_CAUSE, Reason
 from fedjob_protocol._codes.routes import MASKED_PATH
-from fedjob_protocol._messages.client_api import Destination
+from fedjob_protocol._messages.client_api import Destination, non_finite_metrics
 from fedjob_protocol._privacy.secure_api import Purpose, Seeds, SumName
 from fedjob_protocol._records.round_states import WITH_ROSTER, RoundState
 from fedjob_protocol.aggregator_api import AggregatorState, RoundView
@@ -322,10 +323,15 @@ def _committed(context: Context, current: CurrentRound, view: RoundView | None) 
         return evaluate(context, record).acting(*(_held_calls(ahead) if ahead else ()))
     status = adopted(context, record)
     status = with_overdue(context, status, current, record.failed)  # notes the clients that have missed the deadline
-    if status.best is None and (problem := missing_objective(context.spec, record)):
-        return failed(context, status, Reason.INVALID_SPEC, problem)
+    problem = record.evaluation_problem
+    if status.best is None and not problem and (missing := missing_objective(context.spec, record.metrics or {})):
+        return failed(context, status, Reason.INVALID_SPEC, missing)
     if fault := round_fault(context.job, record):
         return failed(context, status, *fault)
+    is_unmeasured = problem and not (record.metrics or non_finite_metrics(problem))
+    # Later rounds fail in `evaluate`. A sum over personal layers may need more rounds to have enough parties.
+    if record.round == 1 and is_unmeasured and needs_figure(context.spec, record) and not context.spec.model.exclude:
+        return failed(context, status, Reason.EVALUATION_FAILED, unmeasured(record, problem))
     return Step(status=concluded(context, status, record))
 
 

@@ -63,17 +63,18 @@ def total(
         clients = intent.clients if intent.seal else clients_of(roster)
         return _write_intent(context, intent.model_copy(update={"roster": digest, "clients": clients}))
     if digest != intent.roster:  # a party has gone, or has new keys
-        return _next_attempt(context, intent)
+        return next_attempt(context, intent)
     name = SumName(purpose=intent.purpose, round=intent.round, attempt=intent.attempt)
     outcome = exchange(context, name, roster)
     if isinstance(outcome, Dropped):  # a party has lost its keys, or cannot be called
-        return _next_attempt(context, intent)
+        return next_attempt(context, intent)
     if isinstance(outcome, Revealed):
         return unmasked(list(outcome.views.values()), layout)
     return outcome
 
 
-def _next_attempt(context: Context, intent: SecureSum) -> Step:
+def next_attempt(context: Context, intent: SecureSum) -> Step:
+    """Return the step after which the parties are asked anew. A seal stays."""
     return _write_intent(context, intent.model_copy(update={"attempt": intent.attempt + 1, "roster": None}))
 
 

@@ -20,8 +20,7 @@ from fedjob_operator._core.scheduling.pods import plan_pods
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.inventory import NOT_CREATED
 from fedjob_operator._core.state.observed import PodPhase, after, earliest
-from fedjob_operator._core.steps.evaluation import client_answers
-from fedjob_operator._core.steps.stopping import stop_needs_metrics
+from fedjob_operator._core.steps.evaluation import client_answers, lacks_quorum
 from fedjob_operator._core.steps.survey import conduct
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol.aggregator_api import RoundRecord
@@ -107,14 +106,12 @@ def _survey_backlog(context: Context, current: CurrentRound) -> _Backlog:
 def _evaluation_backlog(context: Context, record: RoundRecord) -> _Backlog:
     spec = context.spec
     collected = client_answers(context, record)
-    has_metrics = any(answer.metrics for answer in collected.values.values())
-    stop_lacks_metrics = stop_needs_metrics(spec, record) and not has_metrics
     is_directed_by_flower = context.seen.direction is not None
     return _Backlog(
         clients=frozenset(collected.pending),
         deadline_seconds=spec.evaluation.deadline_seconds,
         spare=len(context.pods.wanted) - len(context.pods.lost) - min_reports(spec),
-        awaits_skipped=is_directed_by_flower or stop_lacks_metrics,
+        awaits_skipped=is_directed_by_flower or lacks_quorum(context, record, collected, absent=collected.pending),
     )
 
 

@@ -35,6 +35,8 @@ def training(results: JobResults) -> Iterator[str]:
                 f"The final model is that of round {results.final.round}, which had the best {objective.metric}; "
                 "since the evaluation chose it, its metrics are slightly optimistic."
             )
+        if results.job.spec.objective and (choice := results.job.status.choice) and choice.since:
+            yield f"It was compared with the rounds from {choice.since} on, as earlier ones were evaluated differently."
     else:
         yield _fitted(results, fit)
     if scripts := sorted({command.script for command in scripts_of(results.job.spec).values()}):

@@ -27,7 +27,9 @@ def continuing(volume=VOLUME, **spec):
 
 def replayed(job, losses, *, last=None):
     """Answer with pages of two rounds until the log is read."""
-    log = [record(0, 0), *(record(n, 0, metrics={"loss": loss}) for n, loss in enumerate(losses, start=1))]
+    log = [record(0, 0)]
+    for number, loss in enumerate(losses, start=1):
+        log.append(record(number, 0, metrics={"loss": loss}, best=all(loss < other for other in losses[: number - 1])))
     world = seen().aggregator(committed=len(losses) if last is None else last)
     while job.status.volume.round is None:
         step = decided(job, world)

@@ -2,10 +2,8 @@
 
 import pytest
 
-from fedjob_operator._api.types import Phase
 from fedjob_operator._core.state.actions import AskClients, RecordEvaluation
 from fedjob_operator._core.state.observed import PodRole
-from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import NON_FINITE_METRICS, EvaluationState, EvaluationView
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol._statistics.evaluation import combined
@@ -70,10 +68,10 @@ def test_with_a_robust_strategy_one_dishonest_client_cannot_control_the_metrics(
     assert 0.5 <= metric <= 0.6
 
 
-def test_a_client_that_fails_is_named_and_not_waited_for():
+def test_a_client_that_fails_in_all_attempts_is_named_and_not_waited_for():
     failed = {"state": EvaluationState.FAILED, "reason": "TrainerError", "message": "ValueError: no"}
     what = answering(committed(), c0=accuracy(0.5, 10), c1=failed, c2=accuracy(1.0, 10))
-    evaluation = only(settled(IN_ROUND, what)[1], RecordEvaluation).evaluation
+    evaluation = only(settled(IN_ROUND.policy(maxAttempts=1), what)[1], RecordEvaluation).evaluation
     assert evaluation.metrics == {"accuracy": 0.75}
     assert evaluation.problem == "client 1: TrainerError: ValueError: no"
 
@@ -81,7 +79,8 @@ def test_a_client_that_fails_is_named_and_not_waited_for():
 def test_lost_clients_and_clients_without_pods_do_not_block():
     what = seen().aggregator(committed=0).ready(0).lost(1).starting(2)
     what = what.round(1, RoundState.COMMITTED, record=record(1, 0, 1, expects_evaluation=True))
-    _, decision = settled(IN_ROUND, answering(what, c0=accuracy(0.5, 10)))
+    job = IN_ROUND.having(minClients=1).policy(minReports=1)
+    _, decision = settled(job, answering(what, c0=accuracy(0.5, 10)))
     assert only(decision, RecordEvaluation).evaluation.metrics == {"accuracy": 0.5}
 
 
@@ -90,7 +89,8 @@ def test_a_contributor_being_replaced_is_awaited_until_the_timeout():
     what = what.round(1, RoundState.COMMITTED, record=record(1, 0, 1, 2, expects_evaluation=True))
     what = answering(what, c0=accuracy(0.5, 10), c1=accuracy(0.5, 10))
     assert of_type(settled(IN_ROUND, what, now=at(59))[1], RecordEvaluation) == []
-    evaluation = only(settled(IN_ROUND, what, now=at(60))[1], RecordEvaluation).evaluation
+    assert of_type(settled(IN_ROUND, what, now=at(60))[1], RecordEvaluation) == [], "the job needs all clients"
+    evaluation = only(settled(IN_ROUND.policy(minReports=2), what, now=at(60))[1], RecordEvaluation).evaluation
     assert evaluation.metrics == {"accuracy": 0.5}
     assert evaluation.problem == "client 2 did not answer in time"
 
@@ -105,15 +105,14 @@ def test_client_metrics_have_separate_names_if_there_is_an_evaluator():
     assert evaluation.examples == 360
 
 
-def test_when_no_client_can_evaluate_the_round_is_closed_without_metrics_unless_stop_needs_them():
+def test_when_no_client_can_evaluate_the_round_is_closed_without_metrics():
     failed = {"state": EvaluationState.FAILED, "reason": "TrainerError", "message": "no method evaluate"}
     what = answering(committed(), c0=failed, c1=failed, c2=failed)
-    evaluation = only(settled(IN_ROUND, what)[1], RecordEvaluation).evaluation
+    evaluation = only(
+        settled(IN_ROUND.having(objective=None).policy(maxAttempts=1), what)[1], RecordEvaluation
+    ).evaluation
     assert evaluation.metrics == {}
     assert evaluation.problem.startswith("no client evaluated it: client 0: TrainerError: no method evaluate")
-    waiting, decision = settled(BY_CLIENTS.having(stop={"target": 1}).in_round(1, 0, 1, 2), what)
-    assert (waiting.status.phase, waiting.status.reason) == (Phase.RUNNING, Reason.EVALUATION_FAILED)
-    assert of_type(decision, RecordEvaluation) == []
 
 
 def test_a_metric_with_no_finite_value_is_reported_as_by_the_evaluator():

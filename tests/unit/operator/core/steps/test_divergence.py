@@ -242,23 +242,7 @@ def test_a_stored_state_without_the_name_of_its_loss_goes_on_counting():
 
 
 @pytest.mark.parametrize(("last_value", "result"), [(0.5, 6), (90.0, 2)], ids=["improving", "worsening"])
-def test_if_the_evaluations_break_off_the_newest_model_is_the_result_unless_it_got_worse(last_value, result):
-    job = minimising().rounds(6).with_status(metrics=(Metric(name="loss", value=last_value),))
-    assert resulting_model(decided_after(job, evaluation_problem="the evaluator did not answer")).round == result
-
-
-ABSENT = "client 2 did not answer in time"
-
-
-@pytest.mark.parametrize(("before", "now", "best"), [(None, None, 6), (None, ABSENT, 2), (ABSENT, ABSENT, 6)])
-def test_a_round_is_not_the_best_just_because_a_client_is_missing(before, now, best):
-    job = minimising().having(stop={"target": 0.2})
-    last = RecentRound(number=5, digest=chain_digest(5), metrics=job.status.metrics, evaluation_problem=before)
-    status = decided_after(job.with_status(recent_rounds=(last,)), metrics={"loss": 0.1}, evaluation_problem=now).status
-    assert (status.best.round, status.reason == Reason.TARGET_REACHED) == (best, best == 6)
-
-
-@pytest.mark.parametrize(("examples", "best"), [(20, 2), (30, 6)])
-def test_an_evaluation_by_more_clients_replaces_a_best_one_that_lacked_some(examples, best):
-    job = minimising().with_status(best=BEST.model_copy(update={"examples": 20}))
-    assert decided_after(job, metrics={"loss": 0.7}, evaluation_examples=examples).status.best.round == best
+def test_a_stored_job_whose_evaluations_broke_off_keeps_its_result(last_value, result):
+    row = RecentRound(number=6, digest=chain_digest(6), evaluation_problem="the evaluator did not answer")
+    job = minimising().committed(6).with_status(metrics=(Metric(name="loss", value=last_value),), recent_rounds=(row,))
+    assert resulting_model(job.build()).round == result

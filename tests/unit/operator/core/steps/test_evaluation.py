@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from fedjob_operator._api.types import ConditionType, Phase
+from fedjob_operator._core.lifecycle.reopening import obstacle
 from fedjob_operator._core.state.actions import AskClients, RecordEvaluation
 from fedjob_operator._core.state.clients import is_due
 from fedjob_operator._core.state.observed import PodPhase, PodRole
@@ -131,7 +132,7 @@ FAILED = committed().evaluation(1, EvaluationState.FAILED, reason="TrainerError"
 LOST = committed(evaluator=False).exited(PodRole.EVALUATOR, ordinal=3, reason=Reason.DATA_ERROR, message="no file")
 
 
-@pytest.mark.parametrize(
+PROBLEMS = pytest.mark.parametrize(
     ("what", "seconds", "problem"),
     [
         pytest.param(FAILED, 1, "evaluation failed: TrainerError: ValueError: no", id="failed"),
@@ -139,14 +140,38 @@ LOST = committed(evaluator=False).exited(PodRole.EVALUATOR, ordinal=3, reason=Re
         pytest.param(LOST, 1, "the evaluator is lost: DataError: no file", id="lost"),
     ],
 )
-def test_training_continues_without_an_evaluation_unless_stopping_depends_on_it(what, seconds, problem):
-    evaluation = only(settled(IN_ROUND, what, now=at(seconds))[1], RecordEvaluation).evaluation
+
+
+@PROBLEMS
+def test_without_an_objective_training_continues_without_an_evaluation(what, seconds, problem):
+    job = IN_ROUND.having(objective=None).policy(maxAttempts=1)
+    evaluation = only(settled(job, what, now=at(seconds))[1], RecordEvaluation).evaluation
     assert (evaluation.metrics, evaluation.best, evaluation.problem) == ({}, False, problem)
-    job, decision = settled(JOB.having(stop={"patienceRounds": 3}).in_round(1, 0, 1, 2), what, now=at(seconds))
-    assert of_type(decision, RecordEvaluation) == []
+
+
+def test_an_objective_waits_for_a_late_evaluation_unless_the_job_is_to_fail():
+    job, decision = settled(IN_ROUND, committed(), now=at(10_000))
     assert (job.status.phase, job.status.reason) == (Phase.RUNNING, Reason.EVALUATION_FAILED)
     assert not job.status.holds(ConditionType.PROGRESSING)
-    assert "`stop` needs its metrics" in job.status.message
+    assert "spec.objective needs the metrics of round 1: no evaluation within 60 s" in job.status.message
+    assert only(decision, AskClients)
+    assert of_type(decision, RecordEvaluation) == []
+    impatient = IN_ROUND.policy(onQuorumLoss="Fail")
+    assert settled(impatient, committed(), now=at(179))[1].wake_at == at(180)
+    assert only(settled(impatient, committed(), now=at(180))[1], RecordEvaluation)
+
+
+def test_an_objective_without_the_metrics_of_round_1_fails_the_job_which_can_go_on():
+    done = record(1, 0, 1, 2, expects_evaluation=True, metrics={}, evaluation_problem="evaluation failed: no data")
+    status = settled(IN_ROUND, committed().round(1, RoundState.EVALUATED, record=done))[0].status
+    assert (status.phase, status.reason, status.rounds.committed) == (Phase.FAILED, Reason.EVALUATION_FAILED, 1)
+    assert obstacle(status, JOB.build().spec) is None
+
+
+def test_the_time_in_which_the_operator_stood_still_does_not_count():
+    job = IN_ROUND.having(objective=None)
+    _, decision = settled(job, committed().with_observed(continued_at=at(7200)), now=at(7201))
+    assert (of_type(decision, RecordEvaluation), decision.wake_at) == ([], at(7260))
 
 
 @pytest.mark.parametrize(("state", "calls"), [(EvaluationState.DONE, 0), (EvaluationState.FAILED, 1)])
@@ -157,10 +182,13 @@ def test_only_a_failed_evaluation_is_repeated_by_the_next_evaluator(state, calls
     assert len(of_type(settled(IN_ROUND, what)[1], AskClients)) == calls
 
 
-def test_a_failed_evaluation_is_not_retried_immediately():
-    """The same evaluator would fail again immediately; only a new one may succeed."""
-    _, decision = settled(JOB.having(stop={"patienceRounds": 3}).in_round(1, 0, 1, 2), FAILED)
-    assert of_type(decision, AskClients) == []
+def test_a_failed_evaluation_is_repeated_after_a_pause():
+    job, decision = settled(IN_ROUND, FAILED)
+    assert (of_type(decision, AskClients), decision.wake_at) == ([], at(0.5))
+    assert "ValueError: no; trying again after 0.5 s" in job.status.message
+    job, decision = settled(job, FAILED, now=at(0.5))
+    assert only(decision, AskClients).task.repeats == 1
+    assert decision.wake_at == at(60.5)
 
 
 @pytest.mark.parametrize(

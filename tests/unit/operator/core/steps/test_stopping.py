@@ -9,8 +9,9 @@ from fedjob_operator._api.status_models import BestModel, Metric
 from fedjob_operator._api.types import ConditionType, Phase
 from fedjob_operator._core.state.context import LOCAL
 from fedjob_operator._core.state.observed import PodPhase, PodRole
+from fedjob_operator._core.steps.choice import improves
 from fedjob_operator._core.steps.participation import Tally
-from fedjob_operator._core.steps.stopping import completion, improves
+from fedjob_operator._core.steps.stopping import completion
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._records.round_states import RoundState
 from tests.support.builders import a_job, at, chain_digest, pod, record, seen, settled
@@ -43,7 +44,7 @@ def job_at(committed, *, best=None, value=None, mode="Max", rounds=10, stop=None
 )
 def test_a_model_is_better_by_more_than_min_delta(mode, best, value, min_delta, better):
     job = job_at(3, best=best and (2, best), mode=mode)
-    assert improves(job.spec, {"accuracy": value}, job.status.best, min_delta=min_delta) == better
+    assert improves(mode, value, job.status.best, min_delta) == better
 
 
 @pytest.mark.parametrize(("value", "best", "improved"), [(0.5, 2, 2), (0.51, 6, 2), (0.61, 6, 6)])
@@ -51,7 +52,7 @@ def test_patience_resets_at_min_delta_but_any_improvement_updates_the_best_model
     job = a_job().rounds(9).evaluated().objective().having(stop={"minDelta": 0.1, "patienceRounds": 5})
     model = BestModel(round=2, value=0.5, digest=chain_digest(2))
     job = job.in_round(6, 0, 1, 2).with_status(best=model, last_improvement=model)
-    done = record(6, 0, 1, 2, expects_evaluation=True, metrics={"accuracy": value})
+    done = record(6, 0, 1, 2, expects_evaluation=True, metrics={"accuracy": value}, best=value > 0.5)
     what = seen().aggregator(committed=5).ready(0, 1, 2).evaluator().round(6, RoundState.EVALUATED, record=done)
     status = settled(job, what)[0].status
     assert (status.best.round, status.last_improvement.round) == (best, improved)
@@ -94,7 +95,7 @@ def test_the_last_round_completes_the_job():
 
 
 def test_reaching_the_target_stops_in_the_same_write_as_the_round():
-    done = record(1, 0, 1, 2, expects_evaluation=True, metrics={"accuracy": 0.98})
+    done = record(1, 0, 1, 2, expects_evaluation=True, metrics={"accuracy": 0.98}, best=True)
     what = seen().aggregator(committed=0).ready(0, 1, 2).evaluator()
     what = what.round(1, RoundState.EVALUATED, record=done)
     job = a_job().evaluated().objective().having(stop={"target": 0.97}).in_round(1, 0, 1, 2)
@@ -106,7 +107,7 @@ def test_reaching_the_target_stops_in_the_same_write_as_the_round():
 
 @pytest.mark.parametrize(("earlier", "phase"), [([1, 0, 0], Phase.RUNNING), ([0, 1, 1], Phase.COMPLETE)])
 def test_personal_models_reach_the_target_only_once_every_client_has_one(earlier, phase):
-    done = record(2, 0, expects_evaluation=True, metrics={"accuracy": 0.98})
+    done = record(2, 0, expects_evaluation=True, metrics={"accuracy": 0.98}, best=True)
     what = seen().aggregator(committed=1).ready(0, 1, 2).round(2, RoundState.EVALUATED, record=done)
     job = a_job().rounds(9).evaluated().objective()
     job = job.having(
