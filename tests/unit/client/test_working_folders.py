@@ -19,9 +19,10 @@ import pytest
 
 from fedjob._cluster.code.exclusions import Exclusions
 from fedjob_client._files import folders
-from fedjob_client.errors import TrainerError, input_hint
+from fedjob_client.errors import TrainerError, input_hint, public_message
 from fedjob_protocol._user_code import copies, listing, shared_inputs
 from fedjob_protocol._user_code.selection import Why
+from fedjob_protocol._user_code.settings import FETCHED_VARIABLE
 from fedjob_protocol._user_code.workspace import Workspace, close_workspace, open_workspace, own_path
 from fedjob_protocol.aggregator_api import TrainingReport
 from tests.support.own_code import write_files
@@ -521,3 +522,13 @@ def test_a_host_keeps_no_file_of_a_large_input_apart(home, monkeypatch):
         assert Path("log.txt").read_text() == "mine\n"
         files = {Path(call.args[0]).name for call in version.call_args_list if call.args[0].endswith(".txt")}
         assert files == {"log.txt", "rows.txt"}
+
+
+@pytest.mark.parametrize("missing", [ModuleNotFoundError("No module named 'smith'"), FileNotFoundError("smith.csv")])
+def test_a_pod_and_a_site_name_the_option_that_sends_a_missing_file(missing, monkeypatch):
+    error = TrainerError(str(missing))
+    error.__cause__ = missing
+    assert "--include" in public_message(error)
+    assert "smith" not in public_message(error)
+    monkeypatch.setenv(FETCHED_VARIABLE, "code")
+    assert "--include" in input_hint(missing)

@@ -20,17 +20,18 @@ from fedjob_protocol._user_code.workspace import Workspace
 
 
 def warn_of_unlisted(spec: FederatedJobSpec, code: Code, workspace: Workspace) -> None:
-    """Warn if a text in the trainers or in their arguments is the path or the pattern of such a file."""
+    """Warn if a text in the trainers, their arguments or the model's parameters is a path or pattern of one."""
     home = Path(workspace.home)
     commands = scripts_of(spec).values()
     apps = [spec.model.parameters.get("clientapp")]
     modules = [module for group in spec.client_groups for module in entry_modules(group.trainer or "", apps) if module]
     imported = follow_imports(code.read, modules, [command.script for command in commands])
     texts = {argument.split("=", 1)[-1] for command in commands for argument in command.args}
+    texts |= {value for value in spec.model.parameters.values() if isinstance(value, str)}
     for name in imported.sources.keys() - imported.errors.keys():
-        strings = _strings(imported.sources[name])
+        strings = list(filter(_may_be_path, _strings(imported.sources[name])))
         texts |= {*strings, *(os.path.join(os.path.dirname(name), text) for text in strings)}  # noqa: PTH118, PTH120
-    paths = {os.path.normpath(text) for text in texts if text.isprintable() and any(map(str.isalnum, text))}
+    paths = {os.path.normpath(text) for text in texts if _may_be_path(text)}
     copied = {part for entry in workspace.entries(workspace.data) for part in _with_folders(entry.name)}
     lacking = [
         Path(path).as_posix()
@@ -41,6 +42,10 @@ def warn_of_unlisted(spec: FederatedJobSpec, code: Code, workspace: Workspace) -
     if lacking:
         remedy = f"if it is no cache and no output, list it: inputs: {json.dumps(lacking, ensure_ascii=False)}"
         warn(f"warning: your code names {', '.join(lacking)}, which the clients do not get; {remedy}")
+
+
+def _may_be_path(text: str) -> bool:
+    return text.isprintable() and any(map(str.isalnum, text))
 
 
 def _strings(source: bytes) -> set[str]:
