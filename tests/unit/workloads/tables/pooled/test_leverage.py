@@ -98,6 +98,18 @@ def test_one_extreme_value_of_a_plain_column_needs_a_logarithm_a_cut_or_an_excep
 
 
 @pytest.mark.costly
+@pytest.mark.parametrize(("leverage", "is_refused"), [(0.35, False), (0.7, True), (0.81, True)])
+def test_a_large_study_allows_a_leverage_of_about_one_half(tmp_path, leverage, is_refused):
+    tables = made_up(rows=170)
+    others = np.concatenate([table["crp"] for table in tables])[1:]
+    spread = np.square(others - others.mean()).sum()
+    tables[0]["crp"][0] = round(others.mean() + np.sqrt(spread * leverage / (1 - leverage)))
+    sites = Sites(tmp_path, tables)
+    assert (DOMINATED in sites.refusal("weight ~ crp")) == is_refused
+    assert not sites.refusal("weight ~ log(crp)")
+
+
+@pytest.mark.costly
 @pytest.mark.parametrize("rows", [15, 40, 300])
 def test_skewed_laboratory_values_pass_at_small_and_large_sites(tmp_path, rows):
     for seed in range(4):

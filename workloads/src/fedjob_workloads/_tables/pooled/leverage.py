@@ -1,4 +1,4 @@
-"""Refuse a number in which one patient has nearly all the leverage. This is the only check of leverage.
+"""Refuse a number in which one patient has most of the leverage. This is the only check of leverage.
 
 The rule on exact combinations accepts any column with many values. But with one CRP of 412 among values below 50, the
 coefficient of ``marker ~ crp`` gives that patient's marker. So does that of ``pmax(weight, 94)``, if four patients
@@ -31,10 +31,11 @@ _USUAL: Final = (0.05, 0.95)
 def max_of_one(patients: int) -> float:
     """Return the largest ratio of one patient's squared deviation to the cover.
 
-    It is 25 for 20 patients, 9 for 100, and falls towards 5. In a small sample of skewed values, the largest one often
+    It is 11 for 20 patients, 3 for 100, and falls towards 1, which is a leverage of one half. There, the others blur a
+    patient's outcome in the fit by as much as outcomes vary. In a small sample of skewed values, the largest one often
     has most of the variance.
     """
-    return min(50, 5 + 400 / patients)
+    return min(50, 1 + 200 / patients)
 
 
 class _Extremes(NamedTuple):
