@@ -34,7 +34,10 @@ from fedjob_workloads._tables.site.site_table import SiteTable
 HOSPITALS: Final = ("cleveland", "hungarian", "switzerland", "va")
 COLUMNS: Final = "age,sex,cp,trestbps,chol,fbs,restecg,thalach,exang,oldpeak,slope,ca,thal,num"
 IGNORED: Final = "slope,ca,thal"
-HEART: Final = f"--label num --positive 1,2,3,4 --columns {COLUMNS} --ignore {IGNORED} --categorical cp,restecg"
+HEART: Final = (
+    f"--label num --positive 1,2,3,4 --columns {COLUMNS} --ignore {IGNORED} --categorical cp,restecg "
+    '--recode=chol={"checked":true}'  # FLamby keeps the zeros that stand for unmeasured values, so we do too
+)
 TABLES: Final[dict[str, tuple[str | int, list[str], dict[str, Any]]]] = {
     "adult.data": (14, [], {"header": None, "skipinitialspace": True}),
     "bank.csv": ("y", [], {"sep": ";"}),

@@ -34,9 +34,10 @@ def trial(seed, sizes=(90, 140, 60, 110), *, spread=0.8, base=0.0, interaction=0
 
 
 def run(table, formula, statistics=None, **settings):
-    """Run a study with each centre as a site."""
+    """Run a study with each centre as a site. Their outcomes differ on purpose."""
     sites = [rows for _, rows in table.groupby("centre")]
-    return simulate(Study(formula=formula, **settings), sites, statistics=statistics)
+    rules = {outcome: {"checked": True} for outcome in ("score", "ill", "grade", "visits", "days") if outcome in table}
+    return simulate(Study(formula=formula, **settings), sites, statistics=statistics, parameters={"recode": rules})
 
 
 def study(table, formula, **settings):

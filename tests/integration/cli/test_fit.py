@@ -84,10 +84,10 @@ def test_jobs_whose_draft_needs_the_files_have_the_ordinary_digest(options):
 
 
 def test_a_warning_is_issued_and_printed(frames):
-    frames["south"]["age"] *= 12
+    frames["south"].loc[:80, "ill"] = None
     with pytest.warns(fedjob.FedjobWarning) as issued:
         report = fedjob.fit(FORMULA, frames)
-    assert any("'age'" in str(warning.message) for warning in issued)
+    assert any("south: ill is missing" in str(warning.message) for warning in issued)
     assert {warning.filename for warning in issued} == {__file__}
     assert report.warnings
     assert all(f"warning: {warning}" in str(report) for warning in report.warnings)

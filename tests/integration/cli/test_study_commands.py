@@ -68,13 +68,15 @@ def study(folder, *options):
 
 def test_a_linear_study_has_students_intervals_its_warning_and_names_as_text(tmp_path):
     name, value = "=SUM(A1)<script>", "z;@b<img src=x>{{7*7}}"
-    pounds = rows(1, 30).assign(Weight=lambda frame: (frame["Weight"] * 2.2).round(1))
+    pounds = rows(1, 30).assign(Weight=lambda frame: (frame["Weight"] * 2.2).round(1)).replace("A", "C")
     a, b = (frame.rename(columns={"Weight": name}).replace("B", value) for frame in (rows(0, 30), pounds))
     save(tmp_path, a=a, b=b)
-    output, report = study(tmp_path, "--set", "spec.data.parameters.heldOut=0")
+    rules = f"spec.data.parameters.recode={json.dumps({name: {'checked': True}})}"
+    output, report = study(tmp_path, "--set", "spec.data.parameters.heldOut=0", "--set", rules)
     both, found = pd.concat([a, b]), pd.DataFrame(report["coefficients"])
-    pooled = sm.OLS(both["y"].to_numpy(), np.c_[both[name], both["Ward"] == value, np.ones(60)]).fit()
-    assert list(found["term"]) == [name, f"Ward={value}", "(intercept)"]
+    wards = [both["Ward"] == ward for ward in ("C", value)]
+    pooled = sm.OLS(both["y"].to_numpy(), np.c_[both[name], *wards, np.ones(60)]).fit()
+    assert list(found["term"]) == [name, "Ward=C", f"Ward={value}", "(intercept)"]
     assert found[["low", "high", "p"]].to_numpy() == pytest.approx(np.c_[pooled.conf_int(), pooled.pvalues], rel=1e-6)
     assert ("filled" in report["methods"].lower(), "optimistic" in report["methods"]) == (False, True)
 

@@ -10,16 +10,26 @@ from tests.support.federations import Consortium, confirm
 pytestmark = pytest.mark.slow
 
 
-def test_a_unit_in_the_subset_reaches_the_report_and_the_sites_records(tmp_path):
+def test_a_unit_in_the_subset_is_refused(tmp_path):
     with Consortium(tmp_path) as heart:
         heart.join(["north", "south"])
         heart.join(["west"], "--set", "data.patients.offer.weight.factor=2.2")
         confirm(heart.agents)
         heart.command("init", "--federation", "heart", "--formula", "ill ~ age", "--subset", "weight > 75")
+        refused = heart.command("run", "job.yaml", "--dir", "refused", check=False)
+        said = " ".join((refused.stdout + refused.stderr).split())
+        assert refused.returncode == 1
+        assert "at least one site: column 'weight' has a median" in said
+        assert "site policy" in said
+
+
+def test_the_comparison_of_a_subset_reaches_the_sites_records(tmp_path):
+    with Consortium(tmp_path) as heart:
+        heart.join(["north", "south", "west"], "--set", "data.patients.offer.age.checked=true")
+        confirm(heart.agents)
+        heart.command("init", "--federation", "heart", "--formula", "ill ~ age", "--subset", "weight > 75")
         heart.command("run", "job.yaml", "--dir", "run")
 
-        report = json.loads(heart.command("report", "run", "-o", "json").stdout)
-        assert any("at least one site: column 'weight' has a median" in line for line in report["warnings"])
         audit = heart.agents["west"].audit()
         sums = [line["privacy"]["masked"] for line in audit if line["task"] == "survey" and line["sent_bytes"]]
         assert {"InputSurvey", "InputComparison"} <= {*sums}

@@ -112,9 +112,8 @@ def test_the_example_of_a_prediction_has_its_report_and_its_model(tmp_path):
     output = shell(commands + EXPORT, folder).partition("study: runs/study")[2]
     assert output.count("note: column 'Patient' is left out") == 1
     assert "  fedjob report runs/study\n" in output
-    assert "column 'Days' gives the label away" in shell(
-        "fedjob survey job.yaml --set 'spec.data.parameters.ignore=[]'", folder
-    )
+    leaking = invoke("survey", "job.yaml", "--set", "spec.data.parameters.ignore=[]", cwd=folder)
+    assert (leaking.exit_code, "column 'Days' gives the label away" in leaking.output) == (1, True)
 
     report = json.loads((folder / "study.json").read_text())
     assert report["coefficients"] == []

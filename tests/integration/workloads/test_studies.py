@@ -55,6 +55,7 @@ def test_masks_change_nothing_with_an_empty_site_a_tiny_one_and_rare_or_single_l
     table.loc[5, "stage"] = "Unknown Primary"
     files, runs = written(table), []
     settings = {"by": "ill", "subset": "age >= 18", "describe": ["country", "consent"], "site_estimates": False}
+    settings["recode"] = {"age": {"checked": True}}
     for privacy in (None, SECURE):
         with pytest.warns(fedjob.FedjobWarning) as drafted:
             job = fedjob.Job.from_tables(

@@ -40,6 +40,8 @@ class ColumnRule(Message):
     """The latest year that two digits may mean. With 2030, ``48`` is 1948 and ``21`` is 2021."""
     valid: Cells = ()
     """True values that the data check would take for mistakes, such as a cost of 999. Write dates as 1970-01-01."""
+    checked: bool = False
+    """The column is right, although it differs from the other sites' or gives the label away. This changes no value."""
 
     @field_validator("factor")
     @classmethod

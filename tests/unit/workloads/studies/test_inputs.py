@@ -102,7 +102,6 @@ MISTAKES = {
         [r"I\(after - before\) has a median"],
     ),
 }
-REFUSED = {"word", "listed word", "codes", "999", "early date", "zero date", "date of the subset"}
 
 
 @pytest.mark.costly
@@ -126,7 +125,7 @@ def test_a_mistake_at_one_site_is_found(tmp_path, is_masked, limits, mistake):
     tables[2] |= change(tables[2])
     findings = compared(tmp_path, tables, study, is_masked=is_masked, limits=limits)
     warnings = [*findings.errors, *findings.warnings]
-    assert len(findings.errors) == (mistake in REFUSED)
+    assert len(findings.errors) == (mistake != "gaps")
     assert len(warnings) == len(expected), warnings
     assert all(map(re.search, expected, warnings)), warnings
     assert all(line.startswith(("at least one site: " if is_masked else "c: ", "column ")) for line in warnings)
@@ -181,10 +180,12 @@ def test_listing_a_placeholder_as_missing_ends_its_warning():
     assert (end.warnings, end.results[0].flow.analysed) == ((), len(ROW) - 8)
 
 
-def test_a_term_does_not_repeat_the_warning_about_its_column():
+def test_a_term_does_not_repeat_the_refusal_of_its_column(tmp_path):
     tables = [clinic(0), clinic(1), clinic(2) | {"kg": clinic(2)["kg"] * 1000}]
-    (warning,) = simulate(Study(formula="y ~ log(kg)"), tables).warnings
-    assert "column 'kg'" in warning
+    sites = dict(zip("abc", tables, strict=True))
+    survey, _ = survey_here(table_trainers(Study(formula="y ~ log(kg)"), sites, "none", {}, OWN_CLIENT, tmp_path))
+    (error,) = survey.errors
+    assert "column 'kg'" in error
 
 
 @MASKS

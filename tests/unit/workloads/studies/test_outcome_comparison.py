@@ -16,6 +16,7 @@ from fedjob_workloads._studies.inputs.outcomes import OutcomeComparison
 from fedjob_workloads._studies.schemas.outcomes import Arm, AskedOutcome, AskedOutcomes
 from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.checks.simulated_sites import table_trainers
+from fedjob_workloads._tables.survey.pooling import pool
 from tests.support.disclosure.project import LocalProject
 from tests.unit.client.policy import strict_member
 from tests.unit.workloads.studies.papers import paper
@@ -51,14 +52,21 @@ def without_deaths(table):
     return table.replace({"cause": {"death": "alive"}})
 
 
-def warnings_of(folder, tables, *, is_masked=False, limits=OWN_CLIENT, **settings):
+def findings_of(folder, tables, *, is_masked=False, limits=OWN_CLIENT, **settings):
     study = Study(**settings)
     names = {index: f"s{index}" for index in range(len(tables))}
     trainers = table_trainers(study, dict(zip(names.values(), tables, strict=True)), "none", {}, limits, folder)
     sites = [SimpleNamespace(describe=each.describe, has_noise=False) for each in trainers.values()]
     check = OutcomeComparison(study=study, site_names=names)
-    question = AskedOutcomes.model_validate_json(check.question_after(*survey_here(trainers)).model_dump_json())
-    return result_of(check, Inquiry(question=question, is_masked=is_masked), sites).warnings
+    asked = check.question_after(*pool(survey_here(trainers)[0].sites, "none"))
+    question = AskedOutcomes.model_validate_json(asked.model_dump_json())
+    return result_of(check, Inquiry(question=question, is_masked=is_masked), sites)
+
+
+def warnings_of(folder, tables, **settings):
+    findings = findings_of(folder, tables, **settings)
+    assert findings.errors == []
+    return findings.warnings
 
 
 @pytest.mark.costly
@@ -93,8 +101,10 @@ def test_an_arm_that_loses_outcomes_is_named(tmp_path, is_masked, limits, settin
 )
 def test_a_site_that_records_otherwise_is_found(tmp_path, is_masked, limits, change, expected):
     tables = [ward(0), ward(1), change(ward(2))]
-    (warning,) = warnings_of(tmp_path, tables, is_masked=is_masked, limits=limits, **COMPETING)
-    assert warning.startswith(f"{'at least one site' if is_masked else 's2'}: {expected}")
+    findings = findings_of(tmp_path, tables, is_masked=is_masked, limits=limits, **COMPETING)
+    (line,) = (*findings.errors, *findings.warnings)
+    assert bool(findings.errors) == expected.startswith("hardly")
+    assert line.startswith(f"{'at least one site' if is_masked else 's2'}: {expected}")
 
 
 @pytest.mark.parametrize("min_cell", [1, 5])
@@ -168,18 +178,18 @@ class TestDisclosure:
         outcome = AskedOutcome(model="", arms=(Arm(variable=variable, level=level),))
         assert self.entries(tmp_path, ward(0).assign(age=lambda rows: rows.age // 10 * 10), outcome) == {}
 
-    def test_a_project_warns_from_flags_that_no_subset_changes(self, tmp_path):
+    def test_a_project_judges_by_flags_that_no_subset_changes(self, tmp_path):
         tables = [ward(0), ward(1), without_deaths(ward(2))]
         table = pd.concat(each.assign(site=name) for each, name in zip(tables, "abc", strict=True))
         table = losing(table, 0.4 * table.treated, "cause").assign(id=range(900))
         project = LocalProject(tmp_path, table[["site", "id", "age", "treated", "cause"]])
 
-        analyses = [project.fit("cause ~ treated", positive="death", **own) for own in ({}, {"subset": "age > 60"})]
+        analyses = [project.ask("cause ~ treated", positive="death", **own) for own in ({}, {"subset": "age > 60"})]
 
         for analysis in analyses:
-            warnings = "\n".join(analysis.report.warnings)
+            warnings = "\n".join(analysis.survey.warnings)
             assert "at least one site: cause is missing much more often with treated=1" in warnings
-            assert "at least one site: hardly any row has the event of cause" in warnings
+            assert "at least one site: hardly any row has the event of cause" in analysis.survey.errors[0]
         first, second = (
             [each.totals for each in one.exchanges if each.name == "OutcomeComparison"] for one in analyses
         )

@@ -174,9 +174,9 @@ def test_the_inputs_of_further_models_are_compared(is_masked, tmp_path):
     findings = compared(tmp_path, [first, *others], study, is_masked=is_masked)
     warnings = "\n".join(findings.warnings)
 
-    assert "column 'glucose' has a median far" in warnings
+    assert "column 'glucose' has a median far" in findings.errors[0]
     assert "the subset glucose > 7 keeps a very different share" in warnings
-    assert "column 'born' has a date such as 1900-01-01" in findings.errors[0]
+    assert "column 'born' has a date such as 1900-01-01" in findings.errors[1]
 
 
 def test_a_model_takes_the_settings_that_fit_it():

@@ -12,9 +12,3 @@ def test_a_reference_at_a_site_of_its_own_gives_no_other_contrast_within_sites()
     within = effects(result, "within_sites")
     assert [name for name, effect in within.items() if effect and effect.reason] == ["ward=north", "ward=west"]
     assert not result.warnings
-
-
-def test_a_perfect_linear_fit_draws_a_warning():
-    table = trial(1, (30, 30))
-    (warning,) = study(table.assign(score=2 * table.age), "score ~ age + arm").warnings
-    assert "rounding noise" in warning

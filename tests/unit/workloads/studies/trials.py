@@ -31,6 +31,10 @@ def trial(rows=240, seed=0, sites=2):
     )
 
 
+UNEVEN = {"recode": {outcome: {"checked": True} for outcome in ("ill", "visits", "pressure")}}
+"""The parameters which declare that the sites of `uneven_trial` truly differ."""
+
+
 def uneven_trial(seed=0):
     """Return a trial whose sites differ in age and risk. One has no events, and one has a single row."""
     table = trial(rows=280, seed=seed, sites=4)

@@ -95,7 +95,7 @@ class TestEveryEntrance:
             (
                 {"age": np.where(ROW < 2, 888, 30 + ROW % 50)},
                 "'age' has a number such as.*recode",
-                {"recode": {"age": {"valid": [888]}}},
+                {"recode": {"age": {"valid": [888], "checked": True}}},  # it also makes the site's spread unusual
             ),
             (
                 {"smoker": 1 + ROW % 2},
@@ -171,7 +171,7 @@ def test_many_filled_gaps_draw_a_warning(tmp_path, is_masked, columns, settings,
 def test_another_word_for_the_event_is_noticed(tmp_path, is_masked):
     tables = [patients(at, ill=[word, "well"] * 60) for at, word in enumerate(["sick", "sick", "unwell"])]
     survey = surveyed(tmp_path, tables, is_masked=is_masked, positive=["sick"])
-    assert_refuses(survey, "no row counts as the event")
+    assert_refuses(survey, "few or no rows count as the event")
 
 
 @pytest.mark.parametrize(
@@ -197,18 +197,20 @@ def test_a_repeating_column_may_be_declared_to_be_no_patient(tmp_path, is_masked
 
 
 @MASKS
-@pytest.mark.parametrize(("factor", "warns"), [(3, False), (30, True)])
-def test_follow_up_may_differ_in_length_but_not_in_unit(tmp_path, is_masked, factor, warns):
+@pytest.mark.parametrize(("factor", "is_refused"), [(3, False), (30, True)])
+def test_follow_up_may_differ_in_length_but_not_in_unit(tmp_path, is_masked, factor, is_refused):
     tables = [patients(at, months=(ROW + 20) * scale) for at, scale in enumerate([1, 1, factor])]
     survey = surveyed(tmp_path, tables, Study(formula="Surv(months, ill) ~ age"), is_masked=is_masked)
-    assert_warns(survey, *["its unit"] * warns)
+    assert_refuses(survey, *["its unit"] * is_refused)
+    assert survey.warnings == ()
 
 
-def test_warnings_quote_neither_a_small_site_nor_a_rare_value(tmp_path):
+def test_findings_quote_neither_a_small_site_nor_a_rare_value(tmp_path):
     tables = [patients(0), patients(1, ward=["jail", *["e", "m"] * 59, "e"]), patients(2, 8, age=600 + 40 * ROW[:8])]
     survey = surveyed(tmp_path, tables, Study(formula="ill ~ age + ward"))
-    assert_warns(survey, r"^s2: \D*its unit\D*$", "e, m, rare values at s1")
-    assert re.search(r"^s2: \D*its unit\D*$", surveyed(tmp_path, tables).warnings[0])
+    assert_refuses(survey, r"^s2: \D*its unit\D*$")
+    assert ["e, m, rare values at s1" in line for line in survey.warnings] == [True]
+    assert re.search(r"^s2: \D*its unit\D*$", surveyed(tmp_path, tables).errors[0])
 
 
 def test_a_flag_of_few_rows_stays_in_the_log_of_a_member(tmp_path, caplog):

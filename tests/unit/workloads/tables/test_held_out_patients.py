@@ -111,8 +111,7 @@ def test_gaps_can_give_the_label_away(tmp_path, if_ill, if_well, is_told):
     columns = visits(400, 1)
     is_filled = np.random.default_rng(1).random(400) < np.where(columns["ill"], if_ill, if_well)
     survey = surveyed(table(tmp_path, columns | {"days": np.where(is_filled, columns["pulse"], np.nan)}))
-    assert any("'days' gives the label away" in line for line in survey.warnings) == is_told
-    assert not survey.errors
+    assert ["'days' gives the label away" in line for line in survey.errors] == [True] * is_told
 
 
 @pytest.mark.parametrize(("having", "hidden_below"), [(4, 33), (5, 5)])
@@ -170,8 +169,8 @@ def test_the_time_of_follow_up_in_another_unit_is_no_input(tmp_path, noise):
     path = str(written(tmp_path / "rows.csv", columns))
     site = SiteTable(DataConfig(name="table", path=path, parameters={"time": "days", "event": "ill"}), "cox")
     survey, _ = pool([SurveyedSite(client=0, name="here", summary=summarise(site, Question(), OWN_CLIENT))], "cox")
-    assert [error.partition(":")[0] for error in survey.errors] == (
-        [] if noise else ["column 'months' gives the label away"]
+    assert [error.partition(";")[0] for error in survey.errors] == (
+        [] if noise else ["here: column 'months' gives the label away"]
     )
 
 

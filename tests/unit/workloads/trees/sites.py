@@ -48,7 +48,9 @@ def site(path: Path, index: int = 0, limits: Disclosure = OWN_CLIENT, **paramete
 def surveyed(
     folder: Path, columns: Columns, parts: Sequence[Sequence[int] | None] = (None,), **parameters: Any
 ) -> tuple[TableSurvey, Preparation | None, list[TableTrainer]]:
-    """Spread some rows over sites, and survey these."""
+    """Spread some rows over sites, which may differ on purpose, and survey these."""
+    if len(parts) > 1:
+        parameters = {"recode": {name: {"checked": True} for name in columns}} | parameters
     paths = [written(folder / f"site-{at}.csv", columns, rows) for at, rows in enumerate(parts)]
     sites = {path.stem: site(path, at, **parameters) for at, path in enumerate(paths)}
     return *survey_here(sites), list(sites.values())

@@ -29,13 +29,15 @@ def column_terms(site: SitePolicy, name: str) -> dict[str, ColumnTerms]:
 
 
 def rule_digests(site: SitePolicy, name: str, columns: Iterable[str]) -> dict[str, str]:
-    """Return by key a digest of the rules that give a column its values. Its name in the file plays no part."""
+    """Return by key a digest of the rules that give a column its values. Its name and ``checked`` play no part."""
     parameters = set_parameters(site.data[name].model_extra)
     rules = {name_key(column): ColumnRule.model_validate(rule) for column, rule in parameters.get("recode", {}).items()}
     identifiers = {key for key, terms in column_terms(site, name).items() if terms.kind is Kind.IDENTIFIER}
     digests = {}
     for key in map(name_key, columns):
-        rule = rules.get(key, ColumnRule()).model_dump(mode="json", exclude={"source"}, exclude_defaults=True)
+        rule = rules.get(key, ColumnRule()).model_dump(
+            mode="json", exclude={"source", "checked"}, exclude_defaults=True
+        )
         digests[key] = digest_of("rule", rule, parameters.get("missingValues"), key in identifiers)
     return digests
 

@@ -32,7 +32,7 @@ def trial(model, treated, seed=0, rows=(300, 300, 300)):
 
 
 def checked(folder, sites, model, *, as_members=False, **parameters):
-    loaded = trainers(folder, sites, model, label="y", **parameters)
+    loaded = trainers(folder, sites, model, label="y", recode={"y": {"checked": True}}, **parameters)
     survey, preparation = survey_here(loaded)
     if as_members:
         survey = TableSurvey.model_validate_json(

@@ -67,6 +67,9 @@ def test_neither_order_nor_spelling_changes_the_preparation(tmp_path):
         (changed(ward=lambda site: [name[:2] for name in site["ward"]]), {}, "ea, ma, we at south"),
         (changed(age=lambda site: site["age"] * np.nan), {"missing": "Drop"}, "'age' is empty at south"),
         (changed(age=lambda site: [999, 999, *site["age"][2:]]), {}, "south: column 'age' has a number such as"),
+        (changed(weight=lambda site: site["weight"] * 2.2), {}, "south: column 'weight' has mean 1"),
+        (changed(weight=lambda site: site["weight"] * 0), {}, "south: column 'weight' is constant"),
+        (changed(smoker=lambda site: site["ill"]), {}, "south: column 'smoker' gives the label away"),
         (
             {name: site | {"well": 1 - site["ill"]} for name, site in cohorts().items()},
             {},
@@ -83,10 +86,7 @@ def test_a_mismatch_that_would_give_a_wrong_model_is_an_error(tmp_path, sites, s
 @pytest.mark.parametrize(
     ("sites", "expected"),
     [
-        (changed(weight=lambda site: site["weight"] * 2.2), "^south: column 'weight' has mean 1"),
-        (changed(weight=lambda site: site["weight"] * 0), "^south: column 'weight' is constant"),
         (changed(age=lambda site: site["age"] * np.nan), "^south: column 'age' is missing in most rows"),
-        (changed(smoker=lambda site: site["ill"]), "^south: column 'smoker' gives the label away"),
         (changed(ward=lambda site: np.char.replace(site["ward"], "east", "ost")), "main, ost, west at south"),
         (changed(ill=lambda site: site["ill"] * 0), "^south: few or no rows have the class 1"),
     ],

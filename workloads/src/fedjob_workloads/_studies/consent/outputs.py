@@ -36,7 +36,8 @@ OUTPUTS: Final = OutputGroup[StudyAtSite](
             content=(
                 "For each arm, the client sends the number of patients in the subset, and of those without an "
                 "outcome. It also sends flags for many missing outcomes, and for whether the event, the competing "
-                "event and censoring are frequent or absent. In a project it sends only flags, for the whole cohort."
+                "event and censoring are frequent or absent, and each common value of the outcome that counts as no "
+                "event. In a project it sends only flags, for the whole cohort."
             ),
             limits="Each count is rounded down to a multiple of `minCell`, and the flags follow from such counts.",
             lines=lines_of(sent.outcome_comparison),

@@ -17,7 +17,7 @@ from fedjob_workloads._studies.schemas.outline import SiteOutline
 from fedjob_workloads._studies.survival.advice import competing_events
 from fedjob_workloads._tables.survey import warnings as _warnings
 from fedjob_workloads._tables.survey.rules import CODINGS
-from fedjob_workloads._tables.survey.warnings import _AS_GAP, CHECK_UNIT, GAP_OR_VALID, RECODE, SOME_SITE
+from fedjob_workloads._tables.survey.warnings import CHECK_UNIT, CONFIRM, GAP_OR_VALID, RECODE, SOME_SITE
 
 _SitesWith: TypeAlias = Callable[[InputFlag | tuple[int, int]], str]
 """Returns the sites that have raised a flag or a coding for one input."""
@@ -51,7 +51,9 @@ def described(inputs: Sequence[StudyInput], sites: Mapping[str, str]) -> Finding
         if other_coding := _other_coding(study_input, sites_with):
             errors.append(other_coding)
         else:
-            warnings += _input_warnings(study_input, sites_with)
+            errors += _other_values(study_input, sites_with)
+        if sites_with(InputFlag.CENSORED_CODES):
+            warnings.append(competing_events(study_input.name))
         if where := sites.get(share_flag(position)):
             problem = f"the subset {study_input.name} keeps a very different share of the rows than at the other sites"
             warnings.append(f"{where}: {problem}; check the units, codes and missing values of its columns there")
@@ -96,18 +98,16 @@ def _other_coding(study_input: StudyInput, sites_with: _SitesWith) -> str | None
     return None
 
 
-def _input_warnings(study_input: StudyInput, sites_with: _SitesWith) -> Iterator[str]:
+def _other_values(study_input: StudyInput, sites_with: _SitesWith) -> Iterator[str]:
     if where := sites_with(InputFlag.CONSTANT):
-        problem = f"{where}: column {study_input.name!r} is constant there"
-        yield f"{problem}; if that is a code for a missing value, {_AS_GAP}"
-    if sites_with(InputFlag.CENSORED_CODES):
-        yield competing_events(study_input.name)
-    if where := sites_with(InputFlag.FAR):
+        yield _warnings.constant(where, repr(study_input.name))
+    elif where := sites_with(InputFlag.FAR):
         problem = f"{where}: {_subject(study_input)} has a median far from that of the others"
         if study_input.kind is InputKind.SUBSET_COLUMN:
             yield f"{problem} before the subset applies; {CHECK_UNIT}"
         else:
-            yield f"{problem}; check the units, codes and dates from which it is computed"
+            remedy = f"in {RECODE}, correct them, or {CONFIRM} for one of these columns if the difference is real"
+            yield f"{problem}; check the units, codes and dates from which it is computed; {remedy}"
 
 
 def _subject(study_input: StudyInput) -> str:

@@ -5,11 +5,15 @@ arm, which are compared in total. For the comparison of sites it sends only *fla
 surely in more than 10 % of my patients". Another site's "I have none, although 10 % would show" then makes a finding.
 So one exchange is enough, also under secure aggregation.
 
+A site also flags each common value that counts as neither cause: it has it *beside* a cause, or *instead* of it. A
+value that sites only have instead of the event may be their word for it.
+
 An entry's name begins with the position of its outcome in the question, as in ``0/competing/lacks/0.1``.
 """
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import product
 from typing import Final, NamedTuple
 
 from fedjob_protocol._tables.summary import MIN_CELL
@@ -50,7 +54,8 @@ def flag_names(position: int, outcome: AskedOutcome) -> list[str]:
     """Return the entries with flags."""
     of_arms = [f"{arm}/uneven" for arm in range(len(outcome.arms))]
     of_causes = [f"{cause}/{flag}/{share}" for cause in CAUSES for flag in ("has", "lacks") for share in SHARES]
-    return [f"{position}/{name}" for name in ("missing", *of_arms, *of_causes)]
+    of_values = map("/".join, product(CAUSES[:2], ("beside", "instead"), map(str, range(len(outcome.values)))))
+    return [f"{position}/{name}" for name in ("missing", *of_arms, *of_causes, *of_values)]
 
 
 def pooled_arms(position: int, outcome: AskedOutcome, totals: Mapping[str, int]) -> list[Tally]:

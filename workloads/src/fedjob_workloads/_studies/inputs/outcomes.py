@@ -1,7 +1,7 @@
 """The exchange that compares a study's outcomes, and the rows that lack them, between arms and between sites.
 
 The survey sees only complete rows, and round 1 counts the missing values of all arms together. So neither shows an arm
-that has lost its outcomes, or a site that records no deaths. This exchange follows the survey, and changes no result.
+that has lost its outcomes, or a site that records no deaths. This exchange follows the survey, and refuses the latter.
 `outcome_rules` names its entries. Reports print its warnings, so they state no count.
 """
 
@@ -36,7 +36,7 @@ from fedjob_workloads._tables.formula.terms import label
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
 from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.survey.statistic import distinct_names
-from fedjob_workloads._tables.survey.warnings import SOME_SITE
+from fedjob_workloads._tables.survey.warnings import CONFIRM, RECODE, SOME_SITE
 
 _LEFT_OUT: Final = "these rows are left out, which can bias the estimates"
 OutcomeState: TypeAlias = Inquiry[AskedOutcomes, Findings]
@@ -69,7 +69,9 @@ class OutcomeComparison(SurveyCheck[AskedOutcomes]):
             formula = selection.formula
             study = selection.parameters
             subject = (label((formula.outcome,)), formula.time, study.positive, study.competing, study.by, study.effect)
-            outcomes.setdefault(subject, AskedOutcome(model=model, arms=_arms(selection, preparation)))
+            levels = (feature.levels for feature in preparation.features if formula.outcome.columns == {feature.key})
+            values = tuple(level for level in next(levels, None) or () if level != OTHER)[:MAX_ARMS]
+            outcomes.setdefault(subject, AskedOutcome(model=model, arms=_arms(selection, preparation), values=values))
         return AskedOutcomes(outcomes=tuple(outcomes.values()))
 
     @override
@@ -122,6 +124,7 @@ class OutcomeComparison(SurveyCheck[AskedOutcomes]):
     ) -> Findings:
         assert self.study is not None
         warnings: dict[str, str] = {}
+        errors: dict[str, str] = {}
         for position, outcome in enumerate(question.outcomes):
             selection = self.study.plan[outcome.model].selection()
             prefix = f"{position}/"
@@ -129,9 +132,11 @@ class OutcomeComparison(SurveyCheck[AskedOutcomes]):
             if totals.get(f"{prefix}missing") == site_count:  # no site stands out, and round 1 warns of the total
                 sites.pop("missing")
             uneven = list(rules.uneven_arms(outcome, rules.pooled_arms(position, outcome, totals)))
-            for line in (*_gap_warnings(selection, outcome, uneven, sites), *_cause_warnings(selection, sites)):
+            for line in _gap_warnings(selection, outcome, uneven, sites):
                 warnings.setdefault(line, in_model(outcome.model, line))
-        return Findings(warnings=list(warnings.values()))
+            for line in [*_other_words(selection, outcome, sites)] or _lacking_causes(selection, sites):
+                errors.setdefault(line, in_model(outcome.model, line))
+        return Findings(warnings=list(warnings.values()), errors=list(errors.values()))
 
 
 def _arms(selection: Selection, preparation: Preparation) -> tuple[Arm, ...]:
@@ -178,7 +183,20 @@ def _gap_warnings(
         yield f"{where}: {name} is missing in more than {MANY_GAPS:.0%} of the rows there; {_LEFT_OUT}"
 
 
-def _cause_warnings(selection: Selection, sites: Mapping[str, list[str]]) -> Iterator[str]:
+def _other_words(selection: Selection, outcome: AskedOutcome, sites: Mapping[str, list[str]]) -> Iterator[str]:
+    """Yield an error for each value that only the sites without some cause have."""
+    for cause, event, setting in (("event", "the event", "positive"), ("competing", "a competing event", "competing")):
+        beside = [f"{cause}/beside/{at}" in sites for at in range(len(outcome.values))]
+        for at, value in enumerate(outcome.values):
+            where = shortened(sites.get(f"{cause}/instead/{at}", ()), 5)
+            if where and any(beside) and not beside[at]:
+                name = repr(min(selection.formula.outcome.columns))
+                problem = f"few or no rows count as {event}, and column {name} has {value!r}, unlike the other sites"
+                remedy = f"in {RECODE}, map it under values, or {CONFIRM} if it means something else"
+                yield f"{where}: {problem}; add it to {setting}, or {remedy}"
+
+
+def _lacking_causes(selection: Selection, sites: Mapping[str, list[str]]) -> Iterator[str]:
     name = selection.formula.outcome.text
     descriptions = {
         "event": f"has the event of {name}",
@@ -190,4 +208,5 @@ def _cause_warnings(selection: Selection, sites: Mapping[str, list[str]]) -> Ite
         lacking = dict.fromkeys(site for share in shares for site in sites.get(f"{cause}/lacks/{share}", ()))
         if where := shortened(list(lacking), 5):
             problem = f"hardly any row {description}, which is frequent at another site"
-            yield f"{where}: {problem}; check how the outcome is recorded there"
+            remedy = f"in {RECODE}, correct its column, or {CONFIRM} for it if the difference is real"
+            yield f"{where}: {problem}; check how the outcome is recorded there; {remedy}"

@@ -35,7 +35,6 @@ from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.survey.comparison import may_compare
 from fedjob_workloads._tables.survey.flags import THIS_SITE
 from fedjob_workloads._tables.survey.statistic import distinct_names
-from fedjob_workloads._tables.survey.warnings import CHECK_UNIT
 
 _OMISSION: Final = "the sites were not compared in the subset, dates and computed terms"
 
@@ -72,7 +71,6 @@ class InputSurvey(SurveyCheck[AskedInputs]):
             return None
         surveyed = {feature.key for feature in preparation.features}
         numeric = {feature.key for feature in preparation.features if feature.levels is None}
-        far_columns = _far_columns(survey)
         inputs = []
         is_in_project = preparation.design.clearance is not None
         compared = _compared_in_all_rows(survey.sites[0].summary) if is_in_project else set()
@@ -84,12 +82,10 @@ class InputSurvey(SurveyCheck[AskedInputs]):
         for study_input, (node, _) in plan_inputs(selections, is_in_project=is_in_project).items():
             if study_input.kind in (InputKind.SUBSET_COLUMN, InputKind.SUBSET):
                 is_needed = node.columns.isdisjoint(compared)
-            elif study_input.kind is InputKind.TERM:
-                is_needed = node.columns.isdisjoint(far_columns)  # a column in another unit has its warning already
             elif study_input.kind is InputKind.EVENT:
                 is_needed = node.columns <= numeric  # as in status == 2, where other codes count as censored
-            else:  # a possible date or duration
-                is_needed = node.columns.isdisjoint(surveyed)  # the survey keeps only columns without dates
+            else:  # a term, or a possible date or duration; the survey keeps only columns without dates
+                is_needed = study_input.kind is InputKind.TERM or node.columns.isdisjoint(surveyed)
             if is_needed:
                 inputs.append(study_input)
         return AskedInputs(inputs=tuple(inputs)) if inputs else None
@@ -165,7 +161,7 @@ class InputComparison(SurveyCheck[PooledOutline]):
         outline: SiteOutline = site.describe(AskedInputs(inputs=tuple(inputs)))
         flags = flags_against_totals(outline, state.question)
         if not outline.is_partition:  # sites that divide one file differ by design
-            # The job warns if two sites are nearly far. This site cannot see the other, so it always tells its owner.
+            # The job fails if two sites are nearly far. This site cannot see the other, so it always tells its owner.
             logged = {flag.replace(InputFlag.NEARLY_FAR, InputFlag.FAR): THIS_SITE for flag in flags}
             findings = described(inputs, logged)
             site.tell_owner(self.title, [*findings.errors, *findings.warnings])
@@ -183,10 +179,3 @@ def _inputs(state: FlagState) -> list[StudyInput]:
 def _compared_in_all_rows(totals: SiteSummary) -> set[str]:
     """Return the keys of the columns in which the sites of a project have compared their exact figures already."""
     return {column.key for column in totals.columns if may_compare(totals) and not column.hides_values}
-
-
-def _far_columns(survey: TableSurvey) -> set[str]:
-    """Return the keys of the columns about whose unit the survey has warned."""
-    unit_warnings = "\n".join(line for line in survey.warnings if CHECK_UNIT in line)
-    columns = survey.sites[0].summary.columns
-    return {column.key for column in columns if f"column {column.name!r}" in unit_warnings}

@@ -26,6 +26,7 @@ _RULES: Final = {
     "codes": "read as codes, not labels",
     "verbatim": "read as codes, as they are written",
     "valid": "{} kept as true values",
+    "checked": "confirmed as right, although it stands out",
     "below": "values below a limit taken as {}",
     "above": "values above a limit taken as {}",
     "factor": "multiplied by {}",

@@ -8,7 +8,6 @@ A coefficient's ``adjusted`` effect is that of the main fit. An effect without a
 """
 
 from collections.abc import Iterator
-from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_workloads._studies.regression.fit import FEW_CLUSTERS
@@ -20,20 +19,12 @@ from fedjob_workloads._tables.formula.tree import SITE
 from fedjob_workloads._tables.newton.reasons import SEPARATED
 from fedjob_workloads._tables.schemas.estimates import changes_much
 
-PERFECT: Final = 1e-20
-"""The share of the null deviance below which the residuals are only rounding."""
-
 
 def regression_warnings(view: View, regression: Regression) -> Iterator[str]:
     """Yield the warnings about missing estimates, confounding by site and few clusters."""
     yield from _missing_estimates(regression)
     yield from _separation(view, regression)
-    deviance = regression.deviance
-    is_perfect = deviance is not None and 0 <= deviance < PERFECT * (regression.null_deviance or 0)
-    if is_perfect and view.outcome.family.is_linear:
-        yield "the terms give the outcome exactly, so errors and p values are rounding noise; check the formula"
-    else:
-        yield from _confounding(view, regression)
+    yield from _confounding(view, regression)
     if regression.clusters and regression.clusters < FEW_CLUSTERS:
         yield f"there are fewer than {FEW_CLUSTERS} clusters, so the intervals are only approximate"
 

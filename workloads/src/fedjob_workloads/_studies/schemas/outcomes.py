@@ -31,6 +31,8 @@ class AskedOutcome(Message):
     model: Line
     """The model's name, which is empty for the main one."""
     arms: Annotated[tuple[Arm, ...], Field(max_length=MAX_ARMS)] = ()
+    values: Annotated[tuple[Line, ...], Field(max_length=MAX_ARMS)] = ()
+    """The keys of the levels of the outcome's column, which the survey has found."""
 
 
 class AskedOutcomes(Message):

@@ -123,9 +123,7 @@ class FlowSection(Section):
         used = {node.key for node in (*view.selection.modelled, view.formula.cluster) if node}
         missing_counts, undefined_counts = view.counts["gaps"]  # log(-1) is undefined, and counts as missing too
         for node, missing, undefined in zip(view.selection.required, missing_counts, undefined_counts, strict=True):
-            if undefined and view.formula.start and node == view.formula.time:
-                yield f"rows in which {node.text} is not after {view.formula.start.text} are left out, as in R"
-            elif undefined:
+            if undefined:
                 yield f"{node.text} is undefined for some values, so their rows are left out, as in R; check its range"
             elif missing and node.key not in used:
                 remedy = "to keep them, list the column in data.parameters.ignore instead"

@@ -37,6 +37,7 @@ def _problems(view: View) -> Iterator[str]:
     if not view.clearance:  # in a project, a word may be common only at all sites together
         yield from unknown_words(view)
     yield from _empty_events(view)
+    yield from _empty_intervals(view)
     yield from _event_problems(view)
     yield from guess_problems(view.selection, view.outcome, view.codes, view.plan_outcome)
     yield from _treated_controls(view)
@@ -62,6 +63,20 @@ def _empty_events(view: View) -> Iterator[str]:
         problem = f"{name} is missing in many rows that have a time, which may be the censored ones"
         remedy = 'if so, give them a value in data.parameters.recode, as with values: {"": censored, NA: censored}'
         yield f"{problem}; {remedy}; to leave them out, use the subset !is.na({name})"
+
+
+def _empty_intervals(view: View) -> Iterator[str]:
+    """Refuse rows that end when they start. R drops them, and with them every death on the day of entry."""
+    formula = view.formula
+    if not formula.start or not formula.time:
+        return
+    _missing, undefined = view.counts["gaps"]
+    if any(rows for node, rows in zip(view.selection.required, undefined, strict=True) if node == formula.time):
+        start = formula.start.text
+        stop = formula.time.text
+        problem = f"{stop} is not after {start} in some rows, whose events would be lost"
+        remedy = f"to count them, give them a short time, as with pmax({stop}, {start} + 0.5) in place of {stop}"
+        yield f"{problem}; {remedy}; to leave them out, use the subset {stop} > {start}"
 
 
 def _event_problems(view: View) -> Iterator[str]:

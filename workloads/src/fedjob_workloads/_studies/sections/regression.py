@@ -34,11 +34,14 @@ from fedjob_workloads._studies.rounds.view import DESIGN, Section
 from fedjob_workloads._studies.schemas.result import Coefficient, Regression
 from fedjob_workloads._studies.sections.models import model_of
 from fedjob_workloads._tables.formula.terms import Term, label
+from fedjob_workloads._tables.formula.tree import FormulaError
 from fedjob_workloads._tables.schemas.estimates import Effect
 
 MAIN: Final = "model"
 NULL: Final = "null"
 WITHIN_SITES: Final = "within-sites"
+PERFECT: Final = 1e-20
+"""The share of the null deviance below which the residuals are only rounding."""
 MAX_REFITTED: Final = 1 << 20
 """The most entries in the matrices of all ``without-…`` fits together. Every site sends them at each step."""
 
@@ -78,6 +81,11 @@ class RegressionSection(Section):
 
     @override
     def results(self) -> Mapping[str, Any]:
+        deviance = self.regression.deviance
+        is_perfect = deviance is not None and 0 <= deviance < PERFECT * (self.regression.null_deviance or 0)
+        if is_perfect and self.view.outcome.family.is_linear:
+            problem = "the terms give the outcome exactly, so errors and p values would be rounding noise"
+            raise FormulaError(f"{problem}; remove the term that repeats the outcome, or a part of it")
         return {"regression": self.regression}
 
     @override

@@ -8,7 +8,7 @@ In a project, only flags leave. They are about unchanged columns in the whole co
 them.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 
 import numpy as np
@@ -23,10 +23,12 @@ from fedjob_workloads._studies.schemas.outcomes import Arm, AskedOutcome, AskedO
 from fedjob_workloads._studies.schemas.plan import MAIN
 from fedjob_workloads._studies.site.surveyed_rows import in_any, may_blind
 from fedjob_workloads._tables.formula.functions import is_logical, source_column
+from fedjob_workloads._tables.formula.tree import column as column_node
+from fedjob_workloads._tables.reading.options import FileFormat
 
 
 def outcome_counts(
-    frames: Mapping[str, Frame], question: AskedOutcomes, min_cell: int, *, is_partition: bool
+    frames: Mapping[str, Frame], question: AskedOutcomes, min_cell: int, settings: FileFormat, *, is_partition: bool
 ) -> OutcomeCounts:
     """Answer for the models that the site has. The parts of one file differ by design, so they are not compared."""
     is_in_project = frames[MAIN].consent.clearance is not None
@@ -44,7 +46,10 @@ def outcome_counts(
         if may_blind(frames.values()) and not len(frame):
             blinded += names
         if not is_partition:
-            entries |= {f"{position}/{flag}": 1 for flag in counter.flags(outcome, tallies)}
+            flags = [*counter.flags(outcome, tallies), *counter.value_flags(outcome.values)]
+            if any(settings.rule_of(key).checked for key in frame.selection.formula.outcome.columns):
+                flags = [flag for flag in flags if "/lacks/" not in flag and "/instead/" not in flag]
+            entries |= {f"{position}/{flag}": 1 for flag in flags}
     return OutcomeCounts(
         entries={name: count for name, count in entries.items() if count},
         analysed=1 if is_in_project else int(in_any(frames.values()).sum()),
@@ -81,9 +86,25 @@ class _Counter:
         is_wider_than_subset = self._is_in_project and self._selection.parameters.subset  # others may need no outcome
         if not is_wider_than_subset and rules.has_many_gaps(self._tally(self._has_gap, among=self._is_compared)):
             yield "missing"
-        for cause, rows in self._causes():
+        if self._is_in_project and source_column(self._selection.formula.outcome) is None:
+            return
+        for cause, rows in self._causes.items():
             tally = self._tally(rows, among=~self._has_gap)
             yield from (f"{cause}/{flag}" for flag in rules.cause_flags(tally, self._min_cell))
+
+    def value_flags(self, values: Sequence[str]) -> Iterator[str]:
+        """Yield the flags of the outcome's values. They follow from the set of common ones, which the survey has."""
+        frame = self._frame
+        keys = self._selection.formula.outcome.columns
+        if not values or len(keys) != 1 or not self._causes:
+            return
+        (key,) = keys
+        places = frame.columns[key].positions(column_node(key), values)
+        is_surveyed = np.isin(np.arange(frame.offered), frame.rows) | self._is_in_project
+        common = [at for at in range(len(values)) if self._tally(places == at, among=is_surveyed).having]
+        by_cause = {cause: [at for at in common if rows[places == at].any()] for cause, rows in self._causes.items()}
+        for cause in rules.CAUSES[:2]:
+            yield from (f"{cause}/{'beside' if by_cause[cause] else 'instead'}/{at}" for at in by_cause["neither"])
 
     @cached_property
     def _has_gap(self) -> Array:
@@ -99,24 +120,23 @@ class _Counter:
             flags |= lacks_a_cell & np.isnan(evaluate(node, columns).data)
         return flags
 
-    def _causes(self) -> Iterator[tuple[str, Array]]:
-        """Yield the rows of each cause, if the study says which values are the event."""
+    @cached_property
+    def _causes(self) -> dict[str, Array]:
+        """The rows of each cause, if the study says which values are the event."""
         study = self._selection.parameters
         outcome = self._selection.formula.outcome
         values = evaluate(outcome, self._frame.columns)
-        if self._is_in_project and source_column(outcome) is None:
-            return
         is_constant = len(np.unique(values.data[self._frame.rows])) < 2
-        if is_constant and source_column(outcome) and not self._is_in_project:  # the survey warns of that
-            return
+        if is_constant and source_column(outcome) and not self._is_in_project:  # the survey refuses that
+            return {}
         if study.positive and values.kind != "Date":
             has_event = ~np.isnan(values.positions(outcome, study.positive))
         elif is_logical(outcome):
             has_event = values.data == 1
         else:
-            return
+            return {}
         competes = ~np.isnan(values.positions(outcome, study.competing))
-        yield from zip(rules.CAUSES, (has_event, competes, ~has_event & ~competes), strict=True)
+        return dict(zip(rules.CAUSES, (has_event, competes, ~has_event & ~competes), strict=True))
 
     def _tally(self, having: Array, among: Array) -> Tally:
         among = among & self._is_compared

@@ -2,7 +2,8 @@
 
 The survey sees only the rows that a subset keeps, so it misses a site whose ``weight > 50`` is in pounds. After the
 survey, each site therefore sends an *outline*. For each such *input* of the study, it has flags, rounded quartiles,
-and short hashes of the common values. No quartiles leave if the policy forbids them or the patients are too few.
+and short hashes of the common values. No quartiles leave if the policy forbids them or the patients are too few,
+nor of a column that is declared as checked.
 
 The *frame* has the rows that the file *offers*, and marks those that the study *analyses*. ``limits.min_cell`` is the
 fewest patients that the site allows in a group.
@@ -69,7 +70,10 @@ def site_outline(
             if blinds and not is_of_all_rows and lacks_sample(sharing):
                 blinded.append(study_input)
             outliner = _Outliner(sharing, limits, settings.valid_keys(name_key(study_input.name)))
-            outlines[study_input] = outliner.outline(study_input, expression)
+            outline = outliner.outline(study_input, expression)
+            if any(settings.rule_of(key).checked for key in expression.columns):
+                outline = InputOutline(**outline.model_dump(exclude_unset=True, exclude={"quartiles", "is_constant"}))
+            outlines[study_input] = outline
     return SiteOutline(
         rows=KeptRows(kept=0, offered=0) if is_in_project else KeptRows(kept=frame.eligible, offered=frame.offered),
         analysed=1 if is_in_project else int(in_any(frames.values()).sum()),

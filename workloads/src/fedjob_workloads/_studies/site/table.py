@@ -218,7 +218,8 @@ class StudyTable(SiteTable):
     def outcome_counts(self, question: AskedOutcomes, limits: Disclosure) -> OutcomeCounts:
         """Count the rows that lack an outcome, and flag the outcomes that the table has."""
         self.gate.admit_figures(self.frame, [("outcomes", sent.outcome_comparison)])
-        return outcome_counts(self.frames, question, limits.min_cell, is_partition=self.config.partition is not None)
+        is_partition = self.config.partition is not None
+        return outcome_counts(self.frames, question, limits.min_cell, self.settings, is_partition=is_partition)
 
     @override
     def _checked_settings(self, settings: TableParameters) -> TableParameters:

@@ -89,7 +89,7 @@ def _recoded_keys(request: TablesRequest) -> set[str]:
     for parameters in (request.parameters, *request.sites.values()):
         rules = parameters.get("recode")
         for name, rule in rules.items() if isinstance(rules, Mapping) else ():
-            if isinstance(rule, Mapping) and rule.keys() - {"missing"}:
+            if isinstance(rule, Mapping) and rule.keys() - {"missing", "checked"}:
                 keys |= {name_key(name), name_key(rule.get("from", name))}
     return keys
 

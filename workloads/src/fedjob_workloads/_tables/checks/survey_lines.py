@@ -18,6 +18,7 @@ _FLAGS: Final = {
     Sign.TIME: "that it is the time of follow-up",
     Sign.UNUSED: "that it is empty and left out",
     Sign.VALID_LEVELS: "that its values are listed as valid",
+    Sign.CHECKED: "that it is declared as right",
 }
 
 

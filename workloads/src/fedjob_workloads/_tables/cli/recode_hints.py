@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
-from fedjob_workloads._tables.survey.warnings import CHECK_UNIT, RECODE
+from fedjob_workloads._tables.survey.warnings import CHECK_UNIT, CONFIRM, RECODE
 
 _SUBJECT: Final = re.compile(r"""(?:(?P<sites>[^:'"]+): )?.*?(?:column|label) (['"])(?P<column>.+?)\2""")
 """Finds the sites, if any, and the column in a warning such as ``north, south: column 'crp' …``."""
@@ -29,7 +29,7 @@ def with_recode_hints(lines: Sequence[str], sites: Collection[str]) -> Iterator[
 
 def _hint(line: str, known_sites: Collection[str]) -> str:
     kind, _, text = line.partition(": ")
-    is_about_values = kind == "warning" or (kind == "error" and "under valid" in text)
+    is_about_values = kind == "warning" or (kind == "error" and ("under valid" in text or CONFIRM in text))
     if not is_about_values or RECODE not in text or not (subject := _SUBJECT.match(text)):
         return ""
     # A warning has neither the suspicious value nor the right unit, so the rules have placeholders. If it names no
@@ -45,6 +45,14 @@ def _hint(line: str, known_sites: Collection[str]) -> str:
     elif "such as 1900-01-01" in text:
         advice = "with that date as the file writes it"
         rule = 'missing: ["1900-01-01"]'
+        default_prefix = ""
+    elif "verbatim" in text:
+        advice = "for different codes"
+        rule = "verbatim: true"
+        default_prefix = ""
+    elif "label away" in text:
+        advice = "to keep it"
+        rule = "checked: true"
         default_prefix = ""
     elif "under missing" in text:
         advice = "with that value for VALUE"

@@ -55,7 +55,7 @@ class Inspection:
         self._stated_numeric_keys = column_keys(site.settings.numeric)
 
     def fields(self, column: Column, summary: ColumnSummary) -> dict[str, object]:
-        """Return ``signs`` and ``coding`` for the summary of a column that has only the training rows."""
+        """Return ``signs``, ``coding`` and ``leak`` for the summary of a column that has only the training rows."""
         key = column.key
         is_placeholder = not key  # for the label of a table that has none
         if column.kind in UNUSABLE or is_placeholder:
@@ -85,9 +85,16 @@ class Inspection:
             signs.append(Sign.VALID_LEVELS)
         is_class_label = column.kind is Kind.CATEGORY and key == self._site.design.label  # the survey compares these
         coding = None if is_class_label else _coding(summary, code_counts, self._min_cell)
-        if coding and valid_keys.issuperset(map(value_key, coding)):
-            coding = None
-        return {"signs": tuple(sign.value for sign in signs) or None, "coding": coding}
+        has_valid_codes = coding is not None and valid_keys.issuperset(map(value_key, coding))
+        is_checked = self._site.settings.rule_of(key).checked
+        if is_checked or has_valid_codes:  # declared codes explain another mean
+            signs.append(Sign.CHECKED)
+        leak = None if is_checked else summary.leak
+        return {
+            "signs": tuple(sign.value for sign in signs) or None,
+            "coding": None if has_valid_codes else coding,
+            "leak": leak,
+        }
 
     def repeated(self) -> Iterator[str]:
         """Yield the keys of the identifiers that several rows share, unless the model allows for that."""

@@ -6,7 +6,7 @@ code, and only that site's log says which.
 """
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, TypeAlias
 
@@ -20,7 +20,7 @@ from fedjob_protocol._tables.summary import MAX_COLUMNS, Basis, ColumnSummary, Q
 from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
 from fedjob_protocol.wire import Message
 from fedjob_workloads._tables.survey.flags import flag_layout, flagged, pooled_columns, site_flags
-from fedjob_workloads._tables.survey.rules import PooledColumn
+from fedjob_workloads._tables.survey.rules import PooledColumn, trailing_zeros
 from fedjob_workloads._tables.survey.statistic import shared_schema
 from fedjob_workloads._tables.survey.totals import total_summary
 
@@ -71,8 +71,9 @@ class Comparison(SurveyCheck[PooledFigures]):
     @override
     def contribute(self, state: ComparisonState, site: StatisticSite) -> Mapping[str, Any]:
         schema, sums = site.summary_sums()
-        summary = _with_declared_spelling(site.summary(Question()), schema, sums)
-        flags, warnings = site_flags(summary, state.question.columns)
+        as_written = site.summary(Question())
+        summary = _with_declared_spelling(as_written, schema, sums)
+        flags, warnings = site_flags(summary, state.question.columns, [*_with_other_digits(as_written, schema)])
         if not summary.is_partition:  # simulated clients share one file, and may differ on purpose
             site.tell_owner(self.title, warnings)
         return {EXAMPLES: summary.rows, SCHEMA: schema, **flags}
@@ -111,6 +112,14 @@ def _with_declared_spelling(summary: SiteSummary, schema: SiteSummary, sums: Map
     pairs = zip(from_sums.columns, summary.columns, strict=True)
     columns = tuple(with_signs(declared, original) for declared, original in pairs)
     return summary.model_copy(update={"outcome": outcome, "columns": columns})
+
+
+def _with_other_digits(summary: SiteSummary, schema: SiteSummary) -> Iterator[str]:
+    """Yield the keys of the categories in which a site writes a number with other decimals than the manifest."""
+    for own, declared in zip((summary.outcome, *summary.columns), (schema.outcome, *schema.columns), strict=True):
+        declared_zeros = trailing_zeros(declared)
+        if any(zeros != declared_zeros.get(key, zeros) for key, zeros in trailing_zeros(own).items()):
+            yield declared.key
 
 
 def _schema(state: ComparisonState) -> SiteSummary:

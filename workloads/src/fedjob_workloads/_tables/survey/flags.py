@@ -11,6 +11,7 @@ The flags of a column, besides the values of `Sign`, which a site finds in its r
 - ``coding``: its numbers seem to be codes, such as 1 and 2.
 - ``lacks``, ``complete``: it lacks a level that is frequent elsewhere, or may have all.
 - ``spelling``: it lacks a level, and has one that no other site has.
+- ``digits``: it writes a level as 250.10, and the manifest as 250.1.
 - ``half``, ``short``: it has one half of the levels; it shares none, and abbreviates those of the others.
 
 A server may invent the totals. So a flag depends only on the summary that the site would tell in a plain survey, and
@@ -18,7 +19,7 @@ no totals make a function here fail: the server would see which site has failed.
 """
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from hashlib import sha256
 from typing import Final
 
@@ -36,13 +37,14 @@ from fedjob_workloads._tables.survey.warnings import SOME_SITE
 THIS_SITE: Final = "this site"
 COLUMN_FLAGS: Final = ("sparse", "constant", "varies", "meant", "coding", Sign.MISSING_CODE)
 NUMBER_FLAGS: Final = (*COLUMN_FLAGS, "far", "nearly_far", Sign.PER_UNIT)
-CATEGORY_FLAGS: Final = (*COLUMN_FLAGS, "spelling", "lacks", "complete", "half", "short")
+CATEGORY_FLAGS: Final = (*COLUMN_FLAGS, "spelling", "lacks", "complete", "half", "short", "digits")
 NEARLY_FAR: Final = 0.7
 """Sites with the same mistake pull the totals towards each other. So two sites at this share of a limit count too."""
 BUCKETS: Final = 256
 """Labels that count as no, and names in ``ignore``, may differ by site. They are counted by one byte of their hash."""
 _CODING_BITS: Final = 20
 """The counts of all `CODINGS` share one entry, so that the flags take no more room than the survey's sums."""
+_DIGITS: Final = "a number with other decimals at {} than in the manifest, such as 250.10 and 250.1"
 _OUTCOME_POSITION: Final = 0
 _ROUNDING: Final = 1e-9
 
@@ -76,8 +78,10 @@ def flag_layout(blank: SiteSummary) -> list[str]:
     return names
 
 
-def site_flags(summary: SiteSummary, pooled: Sequence[PooledColumn]) -> tuple[dict[str, int], list[str]]:
-    """Return the entries that a site adds to the sum, and the warnings for its owner."""
+def site_flags(
+    summary: SiteSummary, pooled: Sequence[PooledColumn], respelt: Collection[str] = ()
+) -> tuple[dict[str, int], list[str]]:
+    """Return a site's entries of the sum, and the findings for its owner. ``respelt`` columns get ``digits``."""
     raised = dict(_table_flags(summary, pooled[_OUTCOME_POSITION]))
     entries = dict.fromkeys(raised, 1)
     lines = [line for line in raised.values() if line]
@@ -87,9 +91,12 @@ def site_flags(summary: SiteSummary, pooled: Sequence[PooledColumn]) -> tuple[di
     column_keys = [part.key for part in summary.columns]
     meant = {near for key in summary.unmatched or () for near in near_names(key, column_keys)}
     for position, (part, total) in enumerate(zip((summary.outcome, *summary.columns), pooled, strict=True)):
+        name = repr(part.name)
+        if part.key in respelt:
+            entries[f"{position}/digits"] = 1
+            lines.append(_warnings.other_digits(name, _DIGITS.format(THIS_SITE)))
         if position == _OUTCOME_POSITION and summary.design.outcome is not Outcome.VALUES:
             continue  # `_table_flags` has compared the classes
-        name = repr(part.name)
         distance_warnings = dict(_distance_flags(part, total))
         flags = dict.fromkeys([*rules.column_flags(summary, part, total), *distance_warnings], 1)
         flags |= dict.fromkeys(_word_flags(part, total.rows), 1)
@@ -98,14 +105,15 @@ def site_flags(summary: SiteSummary, pooled: Sequence[PooledColumn]) -> tuple[di
         if part.coding in CODINGS:
             flags["coding"] = 1 << (_CODING_BITS * CODINGS.index(part.coding))
         entries |= {f"{position}/{flag}": flags[flag] for flag in _flags_of(part) if flag in flags}
-        # A site cannot know whether the column varies at another one, so its warnings assume that.
-        sites_by_flag = dict.fromkeys([*flags, "varies"], THIS_SITE)
         if "sparse" in flags:
             lines.append(_warnings.sparse(THIS_SITE, name, summary))
         if Sign.MISSING_CODE in flags:
             lines.append(_warnings.missing_code(THIS_SITE, name))
+        if "constant" in flags:
+            lines.append(_warnings.constant(THIS_SITE, name))
         lines += distance_warnings.values()
-        lines += _warnings.differences(name, _describe_levels(total, THIS_SITE), sites_by_flag, lacking=0)
+        # A site cannot know whether the column varies at another one, so its findings assume that.
+        lines += _warnings.differences(name, _describe_levels(total, THIS_SITE), [*flags, "varies"], lacking=0)
     return entries, lines
 
 
@@ -166,7 +174,7 @@ def _distance_flags(part: ColumnSummary, total: PooledColumn) -> Iterator[tuple[
     here = Sample(part.counted, mean, deviation)
     others = _other_sites(part, total)
     is_time = rules.has_sign(part, Sign.TIME)
-    if not here.deviation or not others or rules.has_two_codes(total):
+    if not here.deviation or not others or rules.has_two_codes(total) or rules.has_sign(part, Sign.CHECKED):
         return
     if rules.is_far(here, others, share=NEARLY_FAR, is_time=is_time):
         line = (
@@ -216,7 +224,7 @@ def flagged(blank: SiteSummary, pooled: Sequence[PooledColumn], counts: Mapping[
         if Sign.MISSING_CODE in raised:  # it explains a distant mean
             findings.errors.append(_warnings.missing_code(SOME_SITE, name))
         elif counts["own_file"]:  # otherwise the sites partition one file, and differ by design
-            _judge_differences(findings, name, total, raised)
+            _judge_differences(findings, name, total, raised, sites)
     findings.notes += _warnings.per_unit(by_column, design)
     if blank.time and counts["time_code"]:
         findings.errors.append(_warnings.missing_code(SOME_SITE, repr(blank.time.name)))
@@ -255,7 +263,9 @@ def _label_findings(blank: SiteSummary, counts: Mapping[str, int]) -> Findings:
     return findings
 
 
-def _judge_differences(findings: Findings, name: str, total: PooledColumn, raised: Mapping[str, int]) -> None:
+def _judge_differences(
+    findings: Findings, name: str, total: PooledColumn, raised: Mapping[str, int], sites: int
+) -> None:
     """Add the findings about how sites differ in a column, given the total of each flag that was raised."""
     packed = raised.get("coding", 0)
     codings = []
@@ -271,7 +281,10 @@ def _judge_differences(findings: Findings, name: str, total: PooledColumn, raise
     if "short" in raised or 2 < raised.get("half", 0) == raised.get("varies"):
         findings.errors.append(_warnings.other_words(name, values))
         return
-    if "far" in raised or raised.get("nearly_far", 0) > 1:
-        findings.warnings.append(_warnings.far(SOME_SITE, name))
-    sites = dict.fromkeys(raised, SOME_SITE)
-    findings.warnings += _warnings.differences(name, values, sites, raised.get("lacks", 0))
+    if 0 < raised.get("digits", 0) < sites:  # if all differ from the manifest, they agree with each other
+        findings.errors.append(_warnings.other_digits(name, _DIGITS.format(SOME_SITE)))
+    if "constant" in raised and "varies" in raised:  # it moves the totals, from which the others may then be far
+        findings.errors.append(_warnings.constant(SOME_SITE, name))
+    elif "far" in raised or raised.get("nearly_far", 0) > 1:
+        findings.errors.append(_warnings.far(SOME_SITE, name))
+    findings.warnings += _warnings.differences(name, values, raised, raised.get("lacks", 0))

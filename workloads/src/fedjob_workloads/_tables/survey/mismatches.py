@@ -1,7 +1,7 @@
 """Find where the tables of the sites differ, from the summaries that they send before round 1.
 
-Each finding names site and column. It is an error if the model would be wrong, and a warning if the sites' patients may
-simply differ. `BySite` holds all parts of a column. Sites that partition one file differ by design.
+Each finding names site and column. It is an error if the model may be wrong, until the column is corrected or declared
+as checked. `BySite` holds all parts of a column. Sites that partition one file differ by design.
 
 A summary omits rare values; they are *unknown* if no other site names them.
 """
@@ -81,6 +81,7 @@ def _compare_labels(findings: Findings, sites: Sequence[SurveyedSite], model: st
     else:
         findings.errors += _event_problems(labels, design, model)
         if are_apart:
+            findings.errors += _other_digits(labels)
             findings.errors += _missed_events(sites)
             findings.warnings += _absent_classes(sites)
     findings.warnings += open_label.warnings(sites)
@@ -108,6 +109,7 @@ def _compare_inputs(findings: Findings, sites: Sequence[SurveyedSite], model: st
         else:
             flags = _flags(sites, column)
             flags_by_column[_name(column)] = flags
+            _judge_leaks(findings, column, design, are_apart=are_apart)
             findings.warnings += _column_warnings(sites, column)
             _judge_flags(findings, column, sites[0].summary, flags, are_apart=are_apart)
     findings.errors += _table_errors(sites)
@@ -351,19 +353,20 @@ def _column_error(sites: Sequence[SurveyedSite], column: BySite, design: Design)
         return f"has words at {words} and numbers at {numbers}; {remedy}"
     if design.drops_missing and (empty := _sites_where(column, lambda part: part.kind is Kind.EMPTY)):
         return f"is empty at {empty}, so missing: Drop would leave no row there; use Fill, or {leave_out(design)}"
-    leaks = {part.leak for part in column.values() if part.leak is not None}  # of the sites with enough rows to tell
-    if leaks == {Leak.REPEATS}:
-        repeating = _sites_where(column, lambda part: part.leak)
-        return f"gives the label away: it repeats it at {repeating}; {leave_out(design)}"
     return None
+
+
+def _judge_leaks(findings: Findings, column: BySite, design: Design, *, are_apart: bool) -> None:
+    if telling := _sites_where(column, lambda part: part.leak in (Leak.SEPARATES, Leak.REPEATS)):
+        # The parts of one file were recorded alike, so one without a leak shows that the others have theirs by chance.
+        is_chance = not are_apart and any(part.leak is Leak.NONE for part in column.values())
+        lines = findings.warnings if is_chance else findings.errors
+        lines.append(_warnings.leak(telling, _name(column), design))
 
 
 def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[str]:
     name = _name(column)
     design = sites[0].summary.design
-    if telling := _sites_where(column, lambda part: part.leak in (Leak.SEPARATES, Leak.REPEATS)):
-        remedy = f"if it is not known before the outcome, {leave_out(design)}"
-        yield f"{telling}: column {name} gives the label away; {remedy}"
     missing = sum(part.missing for part in column.values())
     rows = sum(site.summary.rows for site in sites)
     fills_missing = design.outcome is not Outcome.NONE and not sites[0].summary.keeps_gaps
@@ -408,8 +411,26 @@ def _judge_flags(
     if _has_other_words(column):
         findings.errors.append(_warnings.other_words(name, values))
         return
-    findings.warnings += _far_numbers(column, summary.design)
+    findings.errors += _other_digits(column)
+    findings.errors += _far_numbers(column, summary.design)
+    if (
+        "constant" in sites and "varies" in sites
+    ):  # a column that is constant everywhere, as a region, is meant to differ
+        findings.errors.append(_warnings.constant(sites["constant"], name))
     findings.warnings += _warnings.differences(name, values, sites, lacking=len(flags.get("lacks", ())))
+
+
+def _other_digits(column: BySite) -> Iterator[str]:
+    """Yield an error for the first level that one site writes as 250.1, and another as 250.10."""
+    first: dict[str, tuple[int, str]] = {}
+    for site, part in column.items():
+        names = {level.key: level.name for level in part.levels}
+        for key, zeros in rules.trailing_zeros(part).items():
+            here = f"{names[key]} at {site}"
+            other_zeros, there = first.setdefault(key, (zeros, here))
+            if zeros != other_zeros:
+                yield _warnings.other_digits(_name(column), f"{there} and {here}")
+                return
 
 
 def _has_other_words(column: BySite) -> bool:
@@ -445,7 +466,7 @@ def _far_numbers(column: BySite, design: Design) -> Iterator[str]:
     samples = {}
     for site, part in column.items():
         mean, deviation = spread([part])
-        if deviation and part.counted >= MIN_CELL:
+        if deviation and part.counted >= MIN_CELL and not rules.has_sign(part, Sign.CHECKED):
             samples[site] = Sample(part.counted, mean, deviation)
     if len(samples) < 2 or rules.has_two_codes(rules.pooled_column(column.values())):
         return

@@ -10,12 +10,14 @@ A difference counts if it is both large and beyond chance, so that neither large
 """
 
 import math
+import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Annotated, Final, NamedTuple
 
 from pydantic import Field
 
 from fedjob_protocol._numerics.sums import LARGEST
+from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import (
     MAX_LEVELS,
     MIN_CELL,
@@ -50,6 +52,7 @@ FEW_LEVELS: Final = 8
 """The most levels that every site is expected to have. With more, it is normal that a site lacks some."""
 CODINGS: Final = (*((low, low + steps) for steps in range(1, 6) for low in (0, 1)), (-1, 1))
 """The first and last code of the usual ways to number categories: (0, 1), (1, 2), (0, 2), ... (1, 6), and (-1, 1)."""
+_DECIMAL: Final = re.compile(r"[0-9]+[.,][0-9]+?(?P<zeros>0*)")
 
 
 class PooledColumn(NamedTuple):
@@ -185,10 +188,19 @@ def column_flags(summary: SiteSummary, part: ColumnSummary, total: PooledColumn)
         yield "sparse"
     yield from (sign for sign in (Sign.MISSING_CODE, Sign.PER_UNIT) if has_sign(part, sign))
     is_category = bool(total.rows)
-    if is_category:
-        yield from _category_flags(summary, part, total.rows)
-    else:
-        yield from _number_flags(part, total)
+    flags = _category_flags(summary, part, total.rows) if is_category else _number_flags(part, total)
+    yield from (flag for flag in flags if flag != "constant" or not has_sign(part, Sign.CHECKED))
+
+
+def trailing_zeros(part: ColumnSummary) -> dict[str, int]:
+    """Return by key the zeros at the end of each level that is a number: 1 for ``250.10`` and ``250.00``.
+
+    Programs write a whole number as 2 or 2.0, so the first decimal does not count.
+    """
+    if has_sign(part, Sign.CHECKED):
+        return {}
+    matches = {level.key: _DECIMAL.fullmatch(level.name) for level in part.levels if is_number(level.key)}
+    return {key: len(match["zeros"]) if match else 0 for key, match in matches.items()}
 
 
 def _number_flags(part: ColumnSummary, total: PooledColumn) -> Iterator[str]:
@@ -260,6 +272,6 @@ def negative_labels(label: ColumnSummary, design: Design) -> set[str]:
 
 
 def may_miss_events(summary: SiteSummary) -> bool:
-    """Return whether a site has no event, but several labels, of which one may be its word for the event."""
-    has_events = summary.outcome.has_rare or any(level.key == YES for level in summary.outcome.levels)
+    """Return whether a site has few or no events, but several labels, of which one may be its word for the event."""
+    has_events = any(level.key == YES and level.rows >= summary.min_cell for level in summary.outcome.levels)
     return not has_events and len(negative_labels(summary.label, summary.design)) > 1

@@ -17,8 +17,11 @@ SOME_SITE: Final = "at least one site"
 RECODE: Final = "data.parameters.recode"
 NAME_LABELS: Final = f"map them with {RECODE}, or list all labels in data.parameters.classes"
 NO_COMMON_NEGATIVE: Final = f"the sites have no label in common that counts as no; {NAME_LABELS}"
-CHECK_UNIT: Final = f"check its unit and its codes, which {RECODE} can convert"
-_AS_GAP: Final = f"list it under missing in {RECODE}"
+CONFIRM: Final = "set checked: true"
+CHECK_UNIT: Final = (
+    f"check its unit and its codes; in {RECODE}, give it a factor, list a code under missing, "
+    f"or {CONFIRM} if the difference is real"
+)
 GAP_OR_VALID: Final = f"in {RECODE}, list it under missing, or under valid if it is a true value"
 
 
@@ -45,15 +48,29 @@ def empty_event(sites: str, name: str) -> str:
     return f'{sites}: {problem}; in {RECODE}, give them a value with values: {{"": 0}}, or drop them with missing: [""]'
 
 
-def differences(name: str, values: str, sites: Mapping[str, str], lacking: int) -> Iterator[str]:
-    """Describe how sites differ in a column, given its values, the sites by flag, and how many lack some value."""
-    if "varies" not in sites:  # a column that is constant at every site, such as its region, is meant to differ
-        return
-    no_site_has_all_values = lacking > 1 and "complete" not in sites
-    if "spelling" in sites or no_site_has_all_values:
+def differences(name: str, values: str, flags: Collection[str], lacking: int) -> Iterator[str]:
+    """Describe how sites differ in a column, given its values, the flags of all sites, and how many lack some value."""
+    no_site_has_all_values = lacking > 1 and "complete" not in flags
+    if "varies" in flags and ("spelling" in flags or no_site_has_all_values):
         yield f"column {name} has {values}; if some mean the same, spell them alike with {RECODE}"
-    if "constant" in sites:
-        yield f"{sites['constant']}: column {name} is constant there; if that is a code for a missing value, {_AS_GAP}"
+
+
+def constant(sites: str, name: str) -> str:
+    """Describe sites at which a column that varies elsewhere has one value, as if it had not been recorded."""
+    remedy = f"in {RECODE}, list that value under missing if it was not recorded, or {CONFIRM} if it is true"
+    return f"{sites}: column {name} is constant there; {remedy}"
+
+
+def other_digits(name: str, numbers: str) -> str:
+    """Describe levels that are one number, although the sites write them differently."""
+    remedy = f"in {RECODE}, set verbatim: true for all sites if these are different codes, or else {CONFIRM}"
+    return f"column {name} has {numbers}, which would be one level; {remedy}"
+
+
+def leak(sites: str, name: str, design: Design) -> str:
+    """Describe a column from which the label follows."""
+    remedy = f"{leave_out(design)}, or if it is known before the outcome, {CONFIRM} for it in {RECODE}"
+    return f"{sites}: column {name} gives the label away; {remedy}"
 
 
 def other_codes(name: str, sites: Mapping[tuple[int, int], str]) -> str | None:
@@ -86,7 +103,7 @@ def absent(sites: str, name: str, classes: Sequence[str]) -> str:
 
 def missed_events(sites: str, name: str) -> str:
     """Describe sites that may have another word for the event."""
-    problem = f"no row counts as the event, and the label {name} has other values than elsewhere"
+    problem = f"few or no rows count as the event, and the label {name} has other values than elsewhere"
     return f"{sites}: {problem}; if one means the event, add it to data.parameters.positive; otherwise {NAME_LABELS}"
 
 
