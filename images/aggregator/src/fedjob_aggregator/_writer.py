@@ -301,6 +301,7 @@ class Writer:
             "negative_variances": negative or None,
             "cut": largest_cut(checkpoint.spreads),
             "discrepancies": discrepancies or None,
+            "has_new_inputs": self._provenance.has_new_inputs,
         }
 
     def _first_grids(self, spec: RoundSpec, model: TensorSchema, given: ModelDescription | None) -> dict[str, str]:

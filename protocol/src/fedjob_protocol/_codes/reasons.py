@@ -268,10 +268,10 @@ class Reason(StrEnum):
     )
     EVALUATION_FAILED = (
         "EvaluationFailed",
-        "The evaluator failed or took too long.",
+        "An evaluation has failed or is late.",
         (
-            "See `fedjob logs NAME --role evaluator`. If it was too slow, raise `evaluation.deadlineSeconds`. Training"
-            " continues, unless `stop` needs the result. A job with `rounds: 0` fails."
+            "See `fedjob logs NAME`, for an evaluator with `--role evaluator`. A job with an `objective` or `rounds: 0`"
+            " waits or fails; correct the cause or remove the objective, and resume it. Any other job trains on."
         ),
     )
     UNSCHEDULABLE = (
