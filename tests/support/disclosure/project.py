@@ -154,6 +154,7 @@ class LocalProject:
         _screen(analysis)
         if analysis.clearance:
             _survey(analysis, parameters)
+        if analysis.preparation:
             run_recorded(analysis, Study(**parameters))
         return analysis
 
@@ -161,6 +162,7 @@ class LocalProject:
         """Run a study that the sites must accept."""
         analysis = self.ask(formula, **settings)
         assert analysis.refusal is None, analysis.refusal
+        assert not analysis.survey.errors, analysis.survey.errors
         return analysis
 
     def _folder_of(self, site):
@@ -236,17 +238,16 @@ def _screen(analysis):
 
 def _survey(analysis, parameters):
     (survey, preparation), exchange = _add_up(analysis, SurveyStatistic(model="none"), Question())
-    assert preparation, survey.errors
     analysis.exchanges.append(exchange)
     checks = survey_checks("none", "Study", parameters, {})
     for check in checks:
-        if question := check.question_after(survey, preparation):
+        if not survey.errors and (question := check.question_after(survey, preparation)):
             findings, exchange = _add_up(analysis, check, question)
             analysis.exchanges.append(exchange)
             survey = with_findings(survey, check.purpose, findings)
             checks += check.further_checks(findings)
     analysis.survey = survey
-    analysis.preparation = preparation
+    analysis.preparation = None if survey.errors else preparation
 
 
 def run_recorded(analysis, algorithm):
