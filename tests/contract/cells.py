@@ -61,11 +61,12 @@ class Outcome:
     kills: int
 
 
-def run(subject, cell, root, rounds_before_kill=1, **fields):
+def run(subject, cell, root, rounds_before_kill=1, *, is_checked=True, **fields):
+    rules = {"recode": {"weight": {"checked": True}}} if is_checked else {}
     shutil.copy(Path(__file__).with_name("own_code.py"), root)
     shutil.copy(ROOT / "examples/13-own-analysis/src/own_analysis/__init__.py", root / "own_analysis.py")
     for name, columns in cohorts(subject.cohort).items():
-        # For a survey warning. A study keeps the centre, as a quartile in the tail of a member is approximate.
+        # For a finding of the survey. A study keeps the centre, as a quartile in the tail of a member is approximate.
         odd = (80 + 100 * (columns["weight"] - 80)).round() if subject.has_formula else columns["weight"] * 1000
         write_table(root / f"{name}.csv", columns | ({"weight": odd} if name == "north" else {}))
     faults = _kills(subject, cell, rounds_before_kill) if cell.fate == "killed" else ()
@@ -75,12 +76,12 @@ def run(subject, cell, root, rounds_before_kill=1, **fields):
     settings |= running_first(root, TWINS + (SHORT_SILENCE if cell.fate == "frozen" else ""))
     address, certificate = f"127.0.0.1:{free_port()}", str(make_certificate(root))
     listen = ("--listen", address, "--tls-cert", certificate) if cell.place == "member" else ()
-    document = _job(subject, cell)
+    document = _job(subject, cell, {} if cell.place == "member" else rules)
     file = write_manifest(root, document | {"spec": document["spec"] | fields})
     with live_run(file, root / "run", *listen, settings=settings) as job, ExitStack() as stack:
 
         def start(index):
-            options = _member_options(subject, root, index)
+            options = _member_options(subject, root, index, rules)
             variables = settings | {"FEDJOB_CLIENT_INDEX": str(index), "PYTHONPATH": str(root)}
             member = HandStarted(root, f"https://{address}", *options, "--server-ca", certificate, **variables)
             stack.callback(member.kill)
@@ -117,7 +118,7 @@ def _freezes(cell):
     )
 
 
-def _job(subject, cell):
+def _job(subject, cell, rules):
     def group(name):
         # A secure sum needs three parties besides a frozen host.
         is_host = cell.place == "host" and (cell.fate, name) != ("frozen", SITES[0])
@@ -138,7 +139,7 @@ def _job(subject, cell):
         strategy={"name": subject.strategy, "parameters": subject.parameters},
         data={
             "name": "patients" if cell.place == "member" else "table",
-            "parameters": {} if subject.has_formula else outcome,
+            "parameters": rules | ({} if subject.has_formula else outcome),
         },
         training=subject.training,
         clientGroups=[*map(group, SITES)],
@@ -147,10 +148,10 @@ def _job(subject, cell):
     )
 
 
-def _member_options(subject, root, index):
+def _member_options(subject, root, index, rules):
     site = SITES[index // 2]
     policy = {
-        "data": {"patients": {"name": "table", "path": f"{site}.csv"}},
+        "data": {"patients": {"name": "table", "path": f"{site}.csv", **rules}},
         "trainers": [subject.trainer or f"builtin:{subject.model}"],
         "algorithms": [subject.strategy if subject.traits.has_site_code else "FedAvg"],
         "statistics": {},

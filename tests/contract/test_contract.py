@@ -57,6 +57,16 @@ def promised(outcome):
     }
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["Newton", "Study", "Boosting"])
+@pytest.mark.parametrize("cell", [cell for cell in CELLS if cell.fate == "undisturbed"], ids=str)
+def test_a_column_that_stands_out_is_refused_unless_it_is_checked(name, cell, tmp_path):
+    outcome = run(SUBJECTS[name], cell, tmp_path, is_checked=False)
+    assert outcome.exit != 0
+    assert "column 'weight' has" in outcome.folder.status().message
+    assert outcome.folder.committed() <= 0
+
+
 @pytest.mark.matrix
 @pytest.mark.parametrize(("name", "cell"), CASES)
 def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp_path):
@@ -64,7 +74,7 @@ def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp
     if cell.place == "member" and subject.rounds_at_random:  # a site mixes its secret into the random numbers
         of_processes, expected = expected, reference(name, MEMBERS)
         assert expected["digests"][-1] != of_processes["digests"][-1]
-    assert expected["doubtful columns"] == {"weight"}
+    assert "weight" not in expected["doubtful columns"]
     assert {reason for reason, _ in expected["warnings"]} - {"Study"} == subject.warnings
 
     outcome = run(subject, cell, tmp_path, rounds_before_kill=int(len(expected["digests"]) > 2))

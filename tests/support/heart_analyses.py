@@ -70,7 +70,9 @@ def heart_files():
 
 def heart_sources():
     """Return each hospital's file, with the options of `join` that name its columns."""
-    return {name: (file, "--set", f"data.patients.columns=[{NAMES}]") for name, file in heart_files().items()}
+    options = ("--set", f"data.patients.columns=[{NAMES}]")
+    options += ("--set", "data.patients.offer.chol.checked=true")  # the pooled fits keep its zeros too
+    return {name: (file, *options) for name, file in heart_files().items()}
 
 
 def hospital_rows(name):

@@ -170,7 +170,9 @@ def test_a_site_that_hides_a_rare_value_shows_it_in_the_difference(tmp_path, pro
     protection.if_off(SiteTable, "sends_true_sums", False)
     table = patients()
     table.loc[(table.site == "east") & (table.index != VICTIM), "marker"] = 0
-    analysis = LocalProject(tmp_path, table).fit("ill ~ marker")
+    project = LocalProject(tmp_path, table)
+    project.declare("marker", checked=True)
+    analysis = project.fit("ill ~ marker")
     (of_survey,) = analysis.totals("column/'marker'/total")
     (of_model,) = analysis.totals("design.moments")
     assert of_model[0, 1] - from_fixed(of_survey) == pytest.approx(0 if protection.is_on else MARKER, abs=1e-9)

@@ -133,8 +133,11 @@ def test_no_flag_tells_the_values_of_the_only_woman_of_a_site(tmp_path):
 def test_a_site_with_another_unit_is_noticed_whatever_the_subset(tmp_path, formula, settings, unit):
     table = with_women(patients(rows=240, sites=4), east=1)
     table.loc[table.site == "east", "marker"] *= unit
-    warnings = LocalProject(tmp_path, table).fit(formula, **settings).report.warnings
-    assert [line.partition(" has ")[0] for line in warnings] == ["at least one site: column 'marker'"] * (unit != 1)
+    survey = LocalProject(tmp_path, table).fit(formula, may_fail_check=True, **settings).survey
+    assert survey.warnings == ()
+    assert [line.partition(" has ")[0] for line in survey.errors] == ["at least one site: column 'marker'"] * (
+        unit != 1
+    )
 
 
 def test_the_flow_begins_with_the_rows_that_the_sample_leaves_out(tmp_path):

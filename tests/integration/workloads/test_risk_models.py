@@ -48,8 +48,9 @@ def test_masks_change_no_validation_but_need_four_sites_with_rows():
         "published": {"validation": {"coefficients": {"(Intercept)": -1, "age": 0.02}}},
         "three": {"subset": "crp < 1000"},
     }
+    settings = {"validation": "leave-site-out", "models": models, "recode": {"crp": {"checked": True}}}
     plain, masked = (
-        fedjob.fit("ill ~ age", by_site(table), validation="leave-site-out", models=models, privacy=privacy)
+        fedjob.fit("ill ~ age", by_site(table), privacy=privacy, **settings)
         for privacy in (None, {"secure_aggregation": {}})
     )
     assert {record["site"] for record in masked.validation} == {None, *by_site(table)}

@@ -4,7 +4,7 @@ from typing import Annotated, Literal, Self, TypeAlias
 
 from pydantic import BeforeValidator, Field, field_validator, model_validator
 
-from fedjob_protocol.wire import Message
+from fedjob_protocol.wire import Message, is_absent
 
 Cell: TypeAlias = bool | int | float | Annotated[str, Field(max_length=253)]
 """A name or value as YAML reads it: ``no`` without quotes is a boolean."""
@@ -40,7 +40,7 @@ class ColumnRule(Message):
     """The latest year that two digits may mean. With 2030, ``48`` is 1948 and ``21`` is 2021."""
     valid: Cells = ()
     """True values that the data check would take for mistakes, such as a cost of 999. Write dates as 1970-01-01."""
-    checked: bool = False
+    checked: bool = Field(default=False, exclude_if=is_absent)
     """The column is right, although it differs from the other sites' or gives the label away. This changes no value."""
 
     @field_validator("factor")

@@ -12,7 +12,7 @@ from fedjob_agent._page.screens import job_screen
     [
         ("ill ~ arm + I(age > 30)", ['smallest group here has 4 of them, and comes from "I(age > 30)"']),
         ("ill ~ I(age > 50) + I(age > 51)", ["has 160 of your patients", " 4 of "]),
-        ("ill ~ I(log(age - 29.9999999)^4)", ["nearly all the variance of", "log(age - 29.9999999)"]),
+        ("ill ~ I(log(age - 29.9999999)^4)", ["most of the variance of", "log(age - 29.9999999)"]),
     ],
 )
 def test_it_replaces_the_general_outputs(approved, formula, lines):

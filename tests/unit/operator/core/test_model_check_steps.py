@@ -67,11 +67,12 @@ def unequal() -> JobBuilder:
 
 
 def study(folder: Path) -> JobBuilder:
-    """Return a job of a host and two sites. The last has doses in another unit, and few rows of one ward."""
+    """Return a job of a host and two sites. The last has hardly any doses, and few rows of one ward."""
     groups, rng = [], Random(0)
-    for name, clients, unit, wards in (("a", 2, 1, 40), ("b", 1, 1, 40), ("c", 1, 1000, 2)):
+    for name, clients, wards in (("a", 2, 40), ("b", 1, 40), ("c", 1, 2)):
         cells = ["north"] * wards + ["east", "west"] * 30
-        rows = [f"{rng.uniform(4, 6) * unit:.2f},{ward},{rng.choice(('no', 'yes'))}" for ward in cells]
+        doses = ["5.2", "5.5", "5.8", *[""] * 59] if name == "c" else [f"{rng.uniform(4, 6):.2f}" for _ in cells]
+        rows = [f"{dose},{ward},{rng.choice(('no', 'yes'))}" for dose, ward in zip(doses, cells, strict=True)]
         (file := folder / f"{name}.csv").write_text("\n".join(["dose,ward,cured", *rows]))
         groups.append(
             {"name": name, "replicas": clients, "clientsPerPod": clients, "data": {"path": str(file)}} | GROUP

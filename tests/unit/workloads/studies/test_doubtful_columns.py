@@ -1,6 +1,5 @@
 """A column that is no real measurement at a site, or the outcome in disguise, is refused until it is settled."""
 
-import json
 from types import SimpleNamespace
 
 import numpy as np
@@ -8,7 +7,6 @@ import pandas as pd
 import pytest
 import statsmodels.formula.api as smf
 
-from fedjob_agent._policy.policy_file import read_site
 from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._training.simulation import run_rounds
 from fedjob_client.builtin import BuiltinTrainer
@@ -316,14 +314,6 @@ class TestProjects:
         table = pd.concat(each.assign(site=name) for each, name in zip(tables, "abc", strict=True))
         return LocalProject(folder, table.assign(id=range(len(table))).drop(columns="code"))
 
-    @staticmethod
-    def declare(project, site, column, rule):
-        file = project.folder / site / "site.yaml"
-        policy = json.loads(file.read_text())
-        policy["data"]["patients"]["offer"][column] |= rule
-        file.write_text(json.dumps(policy))
-        project._policies[site] = read_site(file)
-
     @pytest.mark.parametrize("subset", [None, "days > 300"])
     @pytest.mark.parametrize(
         ("columns", "formula", "expected"),
@@ -341,12 +331,11 @@ class TestProjects:
         tables = clinics(**columns)
         project = self.project(tmp_path, tables)
         settings = {"subset": subset} if subset else {}
-        (error,) = project.ask(formula, **settings).survey.errors
+        (error,) = project.ask(formula, may_fail_check=True, **settings).survey.errors
         assert error.startswith("at least one site: ")
         assert expected in error
 
-        for site in "abc":
-            self.declare(project, site, *columns, CHECKED)
+        project.declare(*columns, checked=True)
         result = project.fit(formula, **settings).result
         job = SimpleNamespace(errors=(), estimates=[effect.estimate for effect in effects(result).values()])
         pooled = [table.query(subset or "days > 0") for table in tables]

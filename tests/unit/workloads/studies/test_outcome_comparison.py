@@ -184,7 +184,10 @@ class TestDisclosure:
         table = losing(table, 0.4 * table.treated, "cause").assign(id=range(900))
         project = LocalProject(tmp_path, table[["site", "id", "age", "treated", "cause"]])
 
-        analyses = [project.ask("cause ~ treated", positive="death", **own) for own in ({}, {"subset": "age > 60"})]
+        analyses = [
+            project.ask("cause ~ treated", positive="death", may_fail_check=True, **own)
+            for own in ({}, {"subset": "age > 60"})
+        ]
 
         for analysis in analyses:
             warnings = "\n".join(analysis.survey.warnings)

@@ -62,7 +62,7 @@ def _group_lines(submission: Submission, ledger: Ledger, rows: CohortRows, min_c
     spreads = [spread for fit in submission.fits for spread in fit.spreads]
     for term, is_dominated in LeverageTest(spreads, rows, min_cell).dominated({}).items():
         if is_dominated:
-            yield f"Fewer than {min_cell} of your patients have nearly all the variance of {literal(term)}."
+            yield f"Fewer than {min_cell} of your patients have most of the variance of {literal(term)}."
     yield "The other sites may have more patients in these groups, or none. These figures do not leave your site."
 
 
