@@ -142,7 +142,16 @@ class LocalProject:
             outcome = changes.forget(self._policies[site], self._folder_of(site).parent, "patients", [patient])
         return outcome.removals[self.document.name]
 
-    def ask(self, formula, *, is_exception=False, **settings):
+    def declare(self, column, **rule):
+        """Let all sites add keys to the rule of a column, without a new cohort."""
+        for site in self.sites:
+            file = self.folder / site / "site.yaml"
+            policy = json.loads(file.read_text())
+            policy["data"]["patients"]["offer"][column] |= rule
+            file.write_text(json.dumps(policy))
+            self._policies[site] = read_site(file)
+
+    def ask(self, formula, *, is_exception=False, may_fail_check=False, **settings):
         """Run a study as far as the sites allow."""
         parameters = as_in_manifest({"formula": formula, **settings})
         job = self._job(parameters)
@@ -154,6 +163,7 @@ class LocalProject:
         _screen(analysis)
         if analysis.clearance:
             _survey(analysis, parameters)
+            assert may_fail_check or not analysis.survey.errors, analysis.survey.errors
         if analysis.preparation:
             run_recorded(analysis, Study(**parameters))
         return analysis
@@ -162,7 +172,6 @@ class LocalProject:
         """Run a study that the sites must accept."""
         analysis = self.ask(formula, **settings)
         assert analysis.refusal is None, analysis.refusal
-        assert not analysis.survey.errors, analysis.survey.errors
         return analysis
 
     def _folder_of(self, site):
