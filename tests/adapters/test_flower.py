@@ -150,7 +150,7 @@ def test_the_template_for_hugging_face_trains_a_local_model(release, tmp_path, m
     save_tiny_bert(tmp_path / "tiny")
     (tmp_path / "accuracy").mkdir()  # `evaluate` looks here before it downloads the metric of this name
     (tmp_path / "accuracy" / "accuracy.py").write_text(ACCURACY)
-    status, _ = run(tmp_path, "--run-config", 'model-name="./tiny" num-server-rounds=1')
+    status, _ = run(tmp_path, "--run-config", 'model-name="./tiny" num-server-rounds=1', "--set", "spec.inputs=[tiny]")
     assert status["rounds"]["committed"] == 1
     assert set(metrics(status)) == {"val_loss", "val_accuracy"}
 

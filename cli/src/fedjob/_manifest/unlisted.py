@@ -27,7 +27,7 @@ def warn_of_unlisted(spec: FederatedJobSpec, code: Code, workspace: Workspace) -
     modules = [module for group in spec.client_groups for module in entry_modules(group.trainer or "", apps) if module]
     imported = follow_imports(code.read, modules, [command.script for command in commands])
     texts = {argument.split("=", 1)[-1] for command in commands for argument in command.args}
-    texts |= {value for value in spec.model.parameters.values() if isinstance(value, str)}
+    texts |= _strings(ascii(spec.model.parameters).encode())
     for name in imported.sources.keys() - imported.errors.keys():
         strings = list(filter(_may_be_path, _strings(imported.sources[name])))
         texts |= {*strings, *(os.path.join(os.path.dirname(name), text) for text in strings)}  # noqa: PTH118, PTH120

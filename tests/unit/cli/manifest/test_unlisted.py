@@ -29,7 +29,7 @@ def a_job(folder, source="", args=(), parameters=None, **spec):
         ({"source": "Path(__file__).with_name('words.txt')"}, "src/words.txt"),
         ({"source": "glob('rows-*.csv')"}, "rows-*.csv"),
         ({"args": ["--settings=conf/a.yaml"]}, "conf/a.yaml"),
-        ({"parameters": {"weights": "start.pt"}}, "start.pt"),
+        ({"parameters": {"config": {"weights": "start.pt"}}}, "start.pt"),
     ],
 )
 def test_a_warning_gives_the_inputs_that_settle_it(tmp_path, naming, path):
