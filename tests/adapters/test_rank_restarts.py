@@ -43,6 +43,7 @@ LAYOUTS = {"processes": {"torchrunProcesses": 2}, "nodes": {"torchrunProcesses":
 TYPES = (torch.float32, torch.float64, torch.bfloat16, torch.uint8, torch.bool, torch.complex64, torch.float8_e5m2)
 
 
+@pytest.mark.slow_except("replicated-processes")
 @pytest.mark.parametrize(("kind", "layout"), [("replicated", "processes"), ("sharded", "nodes")])
 def test_ranks_get_their_optimizer_back_after_a_kill(tmp_path, kind, layout):
     with script_clients(tmp_path) as start:

@@ -15,13 +15,14 @@ _TENSOR_PARTS: Final = frozenset(
         ("collections", "OrderedDict"),
         ("torch._utils", "_rebuild_tensor_v2"),
         ("torch._utils", "_rebuild_tensor_v3"),
-        ("torch.storage", "UntypedStorage"),
     }
 )
 
 
 class _TensorUnpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
+        if (module, name) == ("torch.storage", "UntypedStorage"):  # of newer types, such as float8
+            return SimpleNamespace(dtype=torch.uint8)  # PyTorch asks it for a type, which the class lacks
         is_type = module == "torch" and isinstance(vars(torch).get(name), torch.dtype)
         if not is_type and (module, name) not in _TENSOR_PARTS:
             raise pickle.UnpicklingError(f"{module}.{name} is no part of a tensor")
