@@ -23,6 +23,7 @@ from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._report.algorithm_results import result_lines
 from fedjob_operator._report.privacy import privacy_line
+from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import Outcome
@@ -52,7 +53,7 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
         return [*lines, f"digest: {status.model.digest}", "next:", f"  {_command(folder, 'report')}"]
     failed_untrained = has_failed and status.rounds.committed <= 0
     result = resulting_model(job)
-    if result is None or failed_untrained:
+    if result is None or failed_untrained or status.reason == Reason.CHECKPOINT_LOST:
         return lines
     results = _algorithm_results(folder, job, result.round)
     lines += result_lines(results)
