@@ -94,3 +94,63 @@ def test_a_trial_says_that_the_evaluators_data_cannot_be_read(tmp_path):
     done = fedjob("try", a_project(tmp_path, evaluation={"data": {"path": "a.npz"}}), cwd=tmp_path)
     assert done.returncode == 0, done.stderr
     assert "which cannot be read here: DataError: a.npz: has no array y_test" in done.stdout
+
+
+SCRIPT = """
+import os, pathlib, signal, sys
+import numpy as np
+from fedjob_client import script
+
+notes = pathlib.Path(sys.argv[1])
+model = {"w": np.zeros(1, np.float32)}
+
+
+def evaluate():
+    number = round(float(model["w"][0]))
+    if (notes / f"kill-{number}").exists():
+        (notes / f"kill-{number}").unlink()
+        os.kill(os.getpid(), signal.SIGKILL)
+    if (notes / f"break-{number}").exists():
+        raise OSError("the share is away")
+    return {"loss": 1.0 + abs(number - float(sys.argv[2])), "num_examples": 4}
+
+
+for step in script.rounds(model, evaluate=evaluate):
+    model["w"] += 1
+    step.report(num_examples=4)
+"""
+
+
+def run_script(folder, *options, goal, **spec):
+    (folder / "count.py").write_text(SCRIPT, encoding="utf-8")
+    group = {"name": "a", "replicas": 1, "trainer": "count.py", "args": [str(folder), str(goal)]}
+    document = manifest("count", clientGroups=[group], evaluation={"modes": ["Clients"]}, **spec)
+    document["spec"] |= {"model": {"name": "count"}, "data": None}
+    return fedjob("run", write_manifest(folder, document), *options, cwd=folder)
+
+
+def test_the_lowest_loss_is_kept_through_a_kill_and_an_objective_takes_it_up_later(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "kill-2").touch()
+    done = run_script(tmp_path, goal=2, rounds=5)
+    assert "best: round 2 had the lowest loss; --checkpoint best selects it" in done.stdout, done.stderr
+    assert "(round 5, safetensors)" in call("model", "pull", "runs/count").stdout
+    assert "(round 2, safetensors)" in call("model", "pull", "runs/count", "--checkpoint", "best").stdout
+    assert "(lowest loss: 1" in call("describe", "runs/count").stdout
+
+    chosen = {"objective": {"metric": "loss", "mode": "Min"}}
+    (tmp_path / "break-7").touch()
+    done = run_script(tmp_path, "--resume", goal=2, rounds=8, **chosen)
+    assert "spec.objective needs the metrics of round 7" in done.stdout + done.stderr
+    assert Folder(tmp_path / "runs/count").status().reason == "EvaluationFailed"
+    (tmp_path / "break-7").unlink()
+    done = fedjob("resume", "runs/count", cwd=tmp_path)
+    assert "best: round 2 is the result; --checkpoint final selects round 8" in done.stdout, done.stderr
+    assert [record.metrics["loss"] for record in Folder(tmp_path / "runs/count").rounds()[6:]] == [5, 6, 7]
+
+    done = run_script(tmp_path, "--resume", goal=30, rounds=10, **chosen)
+    assert done.returncode == 0, done.stderr
+    assert "in round 10, compared from round 9 on)" in call("describe", "runs/count").stdout
+    report = json.loads(call("report", "runs/count", "-o", "json").stdout)
+    assert report["round"] == 10
+    assert "compared with the rounds from 9 on" in json.dumps(report)
