@@ -45,6 +45,7 @@ def task_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
         yield from _statistic_problems(mandate, task)
     elif task.round > 0:
         compared_fields = {"destination", "config", "seeds", "must_read", "edited", "best_round", *_FIELDS_OF_SUMS}
+        compared_fields.add("last_round")  # it can only make a script refuse the job
         yield from _round_problems(mandate, task)
     else:
         compared_fields = {"destination", "seed", "preparation"}

@@ -73,6 +73,7 @@ class TrainTask(Message):
     must_read: tuple[Name, ...] = ()
     edited: tuple[Name, ...] = ()
     best_round: RoundNumber | None = None
+    last_round: RoundNumber | None = None
 
 
 class Dismissal(Message):

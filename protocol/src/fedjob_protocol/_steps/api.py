@@ -60,6 +60,8 @@ class StepTask(Message):
     """The fields of `config` that an edit of the job has changed. A training that ignores one of them fails."""
     best_round: RoundNumber | None = None
     """The round of the best model so far, if clients have models of their own. They keep theirs of that round."""
+    last_round: RoundNumber | None = Field(default=None, exclude_if=is_absent)
+    """For a script: the round that its schedule has to reach."""
     states: dict[ClientIndex, StateMark] = Field(default={}, max_length=MAX_PARTICIPANTS)
     """For an evaluation: the state that each of the clients must still have."""
     is_extra: bool = False
@@ -179,6 +181,7 @@ class StepTask(Message):
             must_read=self.must_read,
             edited=self.edited,
             best_round=self.best_round,
+            last_round=self.last_round,
         )
 
     @property
