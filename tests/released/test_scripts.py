@@ -1,5 +1,7 @@
 """A release's script resumes."""
 
+from itertools import groupby
+
 import pytest
 
 import fedjob
@@ -13,4 +15,5 @@ def test_a_script_resumes_with_its_kept_state_and_its_files(release, tmp_path):
     # A killed run of 0.5.0 had its clients' files in the user's cache, which the recording lacks.
     passes = list("123456" if (release.folder / "numpy-script/passes-0.txt").exists() else "456")
     files = [folder / f"interrupted/client-files/client-{index}/script/passes-{index}.txt" for index in (0, 1)]
-    assert [file.read_text().split() for file in files] == [passes] * 2
+    # A client may repeat a pass, to see that it starts from the global model.
+    assert [[number for number, _ in groupby(file.read_text().split())] for file in files] == [passes] * 2
