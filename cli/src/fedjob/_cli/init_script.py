@@ -14,7 +14,7 @@ from fedjob._local.code import Code
 from fedjob._manifest.checks import problems_here
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.script_draft import CLIENTS, located_command, script_document
+from fedjob._manifest.script_draft import CLIENTS, drafted_length, located_command, script_document
 from fedjob._manifest.weighting import with_weighting
 from fedjob._manifest.writing import manifest_text
 from fedjob_operator._validation.rules import unsupported_on_cluster
@@ -48,7 +48,7 @@ def init_script(file: Path, options: Mapping[str, Any], cluster: "Cluster | None
         _for_federation(file, command, use, options, cluster, force=force)
         return
     document = _document(command, use, options)
-    notes = list(_notes(command.script, use))
+    notes = list(_notes(command, use))
     if not use.has_context:
         notes.append("the script does not call script.context(), so all clients may train on the same data")
     if folder != Path.cwd().resolve():
@@ -66,7 +66,7 @@ def init_script(file: Path, options: Mapping[str, Any], cluster: "Cluster | None
 
 def _document(command: ScriptCommand, use: ScriptUse, options: Mapping[str, Any]) -> dict[str, Any]:
     clients = {"name": "clients", "replicas": options["clients"] or CLIENTS}
-    document = script_document(command, clients, evaluates=use.evaluates)
+    document = script_document(command, clients, _length(command, use), evaluates=use.evaluates)
     if options["secure_aggregation"]:
         document["spec"]["privacy"] = {"secureAggregation": {}}
     document = with_weighting(apply_overrides(document, options["overrides"]))
@@ -77,7 +77,12 @@ def _document(command: ScriptCommand, use: ScriptUse, options: Mapping[str, Any]
     return document
 
 
-def _notes(script: str, use: ScriptUse) -> Iterator[str]:
+def _length(command: ScriptCommand, use: ScriptUse) -> dict[str, Any]:
+    return drafted_length(command.args, use.lengths, counts_steps=use.has_framework)
+
+
+def _notes(command: ScriptCommand, use: ScriptUse) -> Iterator[str]:
+    script = command.script
     if use.evaluates:
         yield f"{script} has an evaluation, so each client can evaluate the global model"
     else:
@@ -86,7 +91,10 @@ def _notes(script: str, use: ScriptUse) -> Iterator[str]:
         yield "without an evaluation, `fedjob run` prints no metric; those of the training are in `fedjob logs`"
     if use.lacks_report:
         yield "each round has to report; end the loop's body with: epoch.report(num_examples=len(dataset))"
-    yield "spec.rounds takes the place of the script's number of epochs; match it to the length of any schedule"
+    if _length(command, use):
+        yield "spec.rounds follows the length that the script or its arguments state; change both together"
+    else:
+        yield "spec.rounds takes the place of the script's number of epochs; match it to the length of any schedule"
     if use.unkept:
         yield use.advice_on_unkept
     if not use.keeps_state:
@@ -109,6 +117,8 @@ def _for_federation(
         raise UsageError("--clients is not for a federation, which has one client at each site; omit it")
     folder = file.parent.resolve()
     source = catalogue_source(options, cluster, folder)
-    draft = draft_for_script(command, Code(folder), source, options["overrides"], evaluates=use.evaluates)
-    draft = replace(draft, notes=(*_notes(command.script, use), *draft.notes))
+    draft = draft_for_script(
+        command, Code(folder), source, options["overrides"], _length(command, use), evaluates=use.evaluates
+    )
+    draft = replace(draft, notes=(*_notes(command, use), *draft.notes))
     write_for_federation(file, draft, options, cluster, force=force)

@@ -1,6 +1,7 @@
 """Draft the manifest with which the sites of a federation run a training script on the data that they offer."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.site_group import choose_data, choose_sites
@@ -14,12 +15,18 @@ from fedjob_protocol._policy.script_commands import ScriptCommand
 
 
 def draft_for_script(
-    command: ScriptCommand, code: Code, source: CatalogueSource, overrides: Sequence[str], *, evaluates: bool
+    command: ScriptCommand,
+    code: Code,
+    source: CatalogueSource,
+    overrides: Sequence[str],
+    length: Mapping[str, Any],
+    *,
+    evaluates: bool,
 ) -> FederationDraft:
     """Return the draft; raise `FedjobError` if the sites would not run it."""
     data = choose_data(source)
     sites = choose_sites(source, data, privacy=None)
-    document = script_document(command, {"name": "sites", "external": sites.external}, evaluates=evaluates)
+    document = script_document(command, {"name": "sites", "external": sites.external}, length, evaluates=evaluates)
     spec = document["spec"]
     spec["data"] = {"name": data}
     notes = [f"script.context().data_path() gives each site's path of the data {data}", *sites.notes]

@@ -6,6 +6,7 @@ each client gets a volume for the state that the script keeps.
 
 import os
 import re
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,6 +18,8 @@ from fedjob_protocol._registry.references import SCRIPT_PATTERN
 
 ROUNDS: Final = 10
 CLIENTS: Final = 3
+_EPOCHS: Final = r"alone|((n|num|max|total)[-_]?)?(train[-_])?epochs"
+_STEPS: Final = r"max[-_]steps"
 
 
 def located_command(text: str, folder: Path) -> ScriptCommand:
@@ -40,7 +43,27 @@ def located_command(text: str, folder: Path) -> ScriptCommand:
     return command._replace(script=script)
 
 
-def script_document(command: ScriptCommand, clients: dict[str, Any], *, evaluates: bool) -> dict[str, Any]:
+def drafted_length(args: Sequence[str], in_code: Mapping[str, int], *, counts_steps: bool) -> dict[str, Any]:
+    """Return the fields of the spec for the length that a script's arguments state, or else its code; or none.
+
+    Only a library's trainer, which ``counts_steps``, can end its rounds within an epoch.
+    """
+    text = " ".join([*(f"{name}={value}" for name, value in in_code.items()), *args])
+
+    def last(names: str) -> int:
+        found = re.finditer(rf"(?:^| )[-+]*(?:\w+\.)*(?:{names})[ =](?P<length>\d{{1,9}})(?:\.0)?(?= |$)", text)
+        return [0, *(int(match["length"]) for match in found)][-1]
+
+    if counts_steps and (steps := last(_STEPS)):  # it outweighs the epochs
+        rounds = min(steps, ROUNDS)
+        return {"rounds": rounds, "training": {"localSteps": steps // rounds}}
+    epochs = last(_EPOCHS)
+    return {"rounds": epochs} if epochs else {}
+
+
+def script_document(
+    command: ScriptCommand, clients: dict[str, Any], length: Mapping[str, Any], *, evaluates: bool
+) -> dict[str, Any]:
     """Return the manifest. ``clients`` has the name of its one group, and ``replicas`` or ``external``."""
     name = valid_name(Path(command.script).stem)
     group = {**clients, "trainer": command.script}
@@ -52,6 +75,7 @@ def script_document(command: ScriptCommand, clients: dict[str, Any], *, evaluate
         group["nodes"] = command.nodes
     spec = {
         "rounds": ROUNDS,
+        **length,
         "model": {"name": name},
         "clientGroups": [group],
         "evaluation": {"modes": ["Clients"] if evaluates else []},

@@ -20,6 +20,7 @@ from fedjob_protocol._user_code.imports import follow_imports
 
 _PACKAGE: Final = "fedjob_client.script"
 _FRAMEWORKS: Final = frozenset({"transformers", "trl", "lightning", "pytorch_lightning"})
+_LENGTHS: Final = ("alone", "num_train_epochs", "max_epochs", "max_steps")
 _ADVICE: Final = (
     "Add these lines, with your own names. The script will still run alone.\n"
     "    from fedjob_client import script\n{}\n"
@@ -47,6 +48,8 @@ class ScriptUse:
     """The variables that one pass of the loop seems to leave for the next, and that ``keep`` does not name."""
     has_framework: bool
     """It creates a trainer of transformers, TRL or Lightning."""
+    lengths: dict[str, int]
+    """The lengths of the training that its calls state as plain numbers, by keyword."""
 
     @property
     def lines_to_add(self) -> str:
@@ -85,6 +88,7 @@ def script_use(code: Code, script: str) -> ScriptUse:
         keeps_state=is_federated or any(word.arg in ("keep", None) for call in loops for word in call.keywords),
         unkept=tuple(sorted({name for node in nodes for name in _unkept(node, loops)})),
         has_framework=creates_trainer and bool(libraries & _FRAMEWORKS),
+        lengths=_lengths(calls if is_federated else loops),
     )
 
 
@@ -99,6 +103,12 @@ def warn_of_missing_lines(spec: FederatedJobSpec, code: Code) -> None:
                 warn(f"warning: {script} calls neither script.rounds nor script.federate. {use.lines_to_add}")
             elif use.unkept:
                 warn(f"warning: {script}: {use.advice_on_unkept}")
+
+
+def _lengths(calls: list[ast.Call]) -> dict[str, int]:
+    words = [word for call in calls for word in call.keywords if word.arg in _LENGTHS]
+    stated = {str(word.arg): word.value.value for word in words if isinstance(word.value, ast.Constant)}
+    return {name: value for name, value in stated.items() if type(value) is int}
 
 
 def _unkept(scope: ast.AST, calls: list[ast.Call]) -> Iterator[str]:
