@@ -10,7 +10,7 @@ from typing import Any, Final
 from fedjob_client._reproducibility.library_seeds import _instances
 from fedjob_client._shards import gathered, is_dtensor
 from fedjob_client.errors import _MisuseError
-from fedjob_client.script._wrappers import unwrapped
+from fedjob_client.script._wrappers import ORIGINAL, unwrapped
 
 PROCESSORS: Final = {
     "transformers.processing_utils": "ProcessorMixin",
@@ -23,11 +23,12 @@ PROCESSORS: Final = {
 
 def save_pretrained(model: Any, folder: str) -> None:
     """Save the model that ``script.rounds`` got; raise `ClientError` unless it is one of transformers or PEFT."""
-    model = unwrapped(model)
+    model = unwrapped(getattr(model, ORIGINAL, model))
     if not hasattr(model, "save_pretrained"):
         raise _MisuseError(
             f"the script's model is a {type(model).__name__}, not one of transformers; use another format"
         )
+    vars(model).pop("state_dict", None)  # from a script's replacement, PEFT would save an empty adapter
     if any(map(is_dtensor, model.parameters())):  # the one process has all shards
         whole = {id(value): gathered(value) for value in model.parameters()}
         state = {key: whole.get(id(value), value) for key, value in model.state_dict(keep_vars=True).items()}

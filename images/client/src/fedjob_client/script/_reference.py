@@ -76,7 +76,7 @@ class Reference:
         if getattr(self._trainer.args, "precompute_ref_log_probs", False):
             problem = "precompute_ref_log_probs has used the reference before the model of initFrom arrived"
             raise ScriptFaultError(f"{problem}; remove it, {_LOAD_IT}")
-        state = self._model.state_dict()
+        state = type(self._model).state_dict(self._model)  # the script may have replaced the method
         for name, value in self.values.items():
             value.detach().copy_(state[name] if is_dtensor(value) else gathered(state[name]))
 

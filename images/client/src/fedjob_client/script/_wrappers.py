@@ -2,6 +2,8 @@
 
 from typing import Any, Final
 
+ORIGINAL: Final = "_fedjob_original"
+"""An attribute of a model to which `script.federate` has added weights: the trainer's own model."""
 _WRAPPED: Final = {
     "DistributedDataParallel": "module",
     "DataParallel": "module",

@@ -15,7 +15,7 @@ import torch
 
 from fedjob_client.errors import ArchitectureError
 from fedjob_client.torch._tensor_roles import Entry, Fate, is_adapter
-from fedjob_client.torch._tensors import halves_of, is_dense, tensors_of, to_array, to_numpy, type_name
+from fedjob_client.torch._tensors import halves_of, is_dense, state_of, tensors_of, to_array, to_numpy, type_name
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._numerics.state_dict import packed
 from fedjob_protocol._numerics.tensor_description import ModelDescription
@@ -38,7 +38,7 @@ def describe(model: Any, entries: Sequence[Entry], *, is_partial: bool, with_con
     constants = packed({name: to_numpy(value) for name, value in sent.items() if is_dense(value)})
     loadable = {entry.key for entry in entries if entry.fate in (Fate.SHARED, Fate.UNREAD)}
     constant_names = [name for constant in constants for name in constant.names]
-    is_whole = loadable.union(constant_names) == model.state_dict(keep_vars=True).keys()
+    is_whole = loadable.union(constant_names) == state_of(model).keys()
     is_peft = is_partial and is_adapter(model)
     loading: Literal["Peft", "Whole", "Part"]
     if is_peft:

@@ -14,11 +14,13 @@ import torch
 
 from fedjob_client._shards import shard_of
 from fedjob_client.errors import TrainerError
-from fedjob_client.torch._tensors import Fingerprint, fingerprint, in_mode, is_dense, is_finite, tensors_of
+from fedjob_client.torch._tensors import Fingerprint, fingerprint, in_mode, is_dense, is_finite, state_of, tensors_of
 from fedjob_protocol._codes.errors import shortened
 
 PLAIN: Final = (dict, list, int, float, str)
 """Results of ``get_extra_state`` that can be compared."""
+BESIDE: Final = "beside_model"
+"""The submodule with the weights that a library's trainer optimizes beside its model, such as those of a loss."""
 
 
 class Fate(StrEnum):
@@ -59,9 +61,10 @@ def assign(model: Any, *, shared: str, also_shared: Sequence[str], exclude: Sequ
     Raises:
         TrainerError: They do not fit the module.
     """
-    saved = model.state_dict(keep_vars=True)
+    saved = state_of(model)
     tensors = tensors_of(model, saved)
     _check_settings(tensors, shared, also_shared)
+    _check_saved(model, saved, shared)
     adapter_names = _adapter_names(model) if shared == "trainable" and is_adapter(model) else {}
     buffers = {id(item) for item in model.buffers()}
     running = {id(item) for item in _running_statistics(model)} if buffers else set()
@@ -92,7 +95,7 @@ def assign(model: Any, *, shared: str, also_shared: Sequence[str], exclude: Sequ
                     fate=fate,
                     is_buffer=not isinstance(value, torch.nn.Parameter),
                     is_saved=key in saved,
-                    is_required=is_shared_by_default and value.is_floating_point(),
+                    is_required=is_shared_by_default and value.is_floating_point() and not key.startswith(BESIDE),
                 )
             )
     if shared == "trainable" and not any(value.requires_grad for value in tensors.values()):
@@ -125,7 +128,7 @@ def constants_of(
     model: Any, entries: Sequence[Entry], state: Mapping[str, Any] | None = None
 ) -> dict[str, Fingerprint]:
     """Return the fingerprints of the tensors that have to stay as they are. ``state`` saves taking the state dict."""
-    state = model.state_dict(keep_vars=True) if state is None else state
+    state = state_of(model) if state is None else state
     keys = [entry.key for entry in entries if entry.fate is Fate.CONSTANT]
     tensors = tensors_of(model, state) if keys else {}
     fingerprints = {key: fingerprint(tensors[key]) for key in keys if key in tensors}
@@ -140,7 +143,7 @@ def changed_constants(
 ) -> list[str]:
     """Return the constants that a training has changed; raise `TrainerError` if it has added or removed a tensor."""
     saved = {entry.key for entry in entries if entry.is_saved}
-    state = model.state_dict(keep_vars=True) if state is None else state
+    state = state_of(model) if state is None else state
     now = {key for key, value in state.items() if torch.is_tensor(value)}
     if now != saved:
         raise TrainerError(
@@ -181,6 +184,17 @@ def _check_settings(tensors: Mapping[str, Any], shared: str, also_shared: Sequen
             raise TrainerError(f"{key} of a lazy module has no shape yet; call the module once in make_model")
 
 
+def _check_saved(model: Any, saved: Mapping[str, Any], shared: str) -> None:
+    """Refuse a ``state_dict`` that hides a trainable parameter, which would then not be averaged."""
+    present = set(map(id, saved.values()))
+    for key, value in model.named_parameters():
+        if value.requires_grad and id(value) not in present and (shared == "trainable" or key not in saved):
+            raise TrainerError(
+                f"state_dict(keep_vars=True) of the module lacks the trainable {key}; remove the method or hook that "
+                "changes its state_dict, and name what stays at each client in spec.model.exclude"
+            )
+
+
 def _check_ties(entries: Sequence[Entry], tensors: Mapping[str, Any]) -> None:
     """Refuse a tensor whose several names, as with tied weights, have different fates."""
     first: dict[int, Entry] = {}
@@ -210,7 +224,7 @@ def _is_continuous(value: Any) -> bool:
 
 def _adapter_names(model: Any) -> dict[int, list[str]]:
     """Return the names in ``adapter_model.safetensors``, by the identity of the tensor."""
-    tensors = model.state_dict(keep_vars=True)
+    tensors = state_of(model)
     shards = {key: shard_of(value) for key, value in tensors.items()}  # PEFT would gather copies of whole ones
     owners = {id(shards[key]): id(value) for key, value in tensors.items()}
     state = sys.modules["peft"].get_peft_model_state_dict(
@@ -220,7 +234,7 @@ def _adapter_names(model: Any) -> dict[int, list[str]]:
     for name, value in state.items():
         names.setdefault(owners.get(id(value), 0), []).append(name)
     for key, value in model.named_parameters():
-        if value.requires_grad and id(value) not in names:
+        if value.requires_grad and id(value) not in names and not key.startswith(BESIDE):
             raise TrainerError(f"PEFT saves no {key!r}, which is trainable: add its module to modules_to_save")
     return names
 

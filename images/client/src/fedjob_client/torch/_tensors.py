@@ -22,9 +22,15 @@ HALF_TYPES: Final = {DType.BF16: torch.bfloat16, DType.F16: torch.float16}
 PLAIN_TYPES: Final = frozenset({torch.Tensor, torch.nn.Parameter})
 
 
+def state_of(model: Any) -> dict[str, Any]:
+    """Return the state dict of a module's class. A script may have replaced that method, to save only an adapter."""
+    state: dict[str, Any] = type(model).state_dict(model, keep_vars=True)
+    return state
+
+
 def tensors_of(model: Any, state: Mapping[str, Any] | None = None) -> dict[str, Any]:
     """Return the tensors of a module's state dict, and its non-persistent buffers. ``state`` saves taking that dict."""
-    state = model.state_dict(keep_vars=True) if state is None else state
+    state = state_of(model) if state is None else state
     in_state_dict = {name: value for name, value in state.items() if isinstance(value, torch.Tensor)}
     buffers = list(model.named_buffers())
     saved = set(map(id, in_state_dict.values())) if buffers else set()

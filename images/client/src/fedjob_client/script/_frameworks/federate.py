@@ -24,7 +24,7 @@ def federate(
 
     A round lasts for the manifest's ``training.epochs`` or ``training.localSteps``. Optimizer, schedule and gradient
     scaler continue across rounds and restarts, and the trainer's validation data evaluate the global model. In a job,
-    ``train`` and ``fit`` do not return.
+    ``train`` and ``fit`` do not return. The job shares all that the optimizer trains, also the weights of a loss.
 
     Args:
         trainer: A ``Trainer`` of transformers, TRL or Lightning.
@@ -47,11 +47,12 @@ def federate(
     keep = with_variables(keep, sys._getframe(1))  # noqa: SLF001 - documented
 
     def start(model: Any, state: list[Any], evaluate: Any, loaders: Sequence[Any]) -> Iterator[Round]:
-        from fedjob_client.script._frameworks.labels import labels_of  # noqa: PLC0415 - only for jobs
+        from fedjob_client.script._frameworks.beside import with_weights_beside  # noqa: PLC0415 - only for jobs
+        from fedjob_client.script._frameworks.labels import labels_of  # noqa: PLC0415
         from fedjob_client.script._reference import named_reference  # noqa: PLC0415
 
         return rounds(
-            model,
+            with_weights_beside(model, trainer, state),
             keep=[*keep, *state],
             evaluate=evaluate,
             class_to_idx=labels_of(model, loaders) if class_to_idx is None else class_to_idx,
