@@ -9,7 +9,7 @@ import pytest
 
 from fedjob_client._instrumentation.step_meter import StepMeter
 from fedjob_client._reproducibility import library_seeds
-from fedjob_client._scripts.messages import Initialize, Launch, StepRequest, tensor_file
+from fedjob_client._scripts.messages import Initialize, Launch, Plan, SavePretrained, StepRequest, tensor_file
 from fedjob_client._scripts.step_pipe import open_step_pipe, read_steps
 from fedjob_client.script import _context, _session
 from fedjob_client.trainer import ClientContext
@@ -35,13 +35,20 @@ class OneClientJob:
         self.kept = {0: {}}
         self.results = {}
         self.evaluations = {}
+        self.plan = Plan()
         self.meters = {}
         """The last figures of progress in each round."""
+
+    def until(self, last_round, training=None):
+        """Tell the script the job's length."""
+        self.plan = Plan(last_round=last_round, training=training)
+        return self
 
     def run(self, script, steps):
         """Start the script, and go through steps such as ``"t1 e1"``: train round 1, and evaluate its model.
 
-        With ``"s2"``, the client is left out of round 2, in which the model stays as it is.
+        With ``"s2"``, the client is left out of round 2, in which the model stays as it is. ``"x2"`` exports
+        its model to the folder ``exported``.
         """
         client = ClientContext(
             index=1,
@@ -84,6 +91,9 @@ class OneClientJob:
             if step.startswith("s"):
                 self.models[number], self.kept[number] = self.models[number - 1], self.kept[number - 1]
                 continue
+            if step.startswith("x"):
+                yield SavePretrained(params=self.models[number], folder="exported")
+                continue
             if step.startswith("e"):
                 self.evaluations[number] = yield self._request(number, number, None)
                 continue
@@ -106,7 +116,13 @@ class OneClientJob:
         kept = dict(self.kept[base])
         files = frozenset(map(tensor_file, kept.values()))
         return StepRequest(
-            round=number, params=params, training=training, kept=kept, tensor_files=files, reference=reference
+            round=number,
+            params=params,
+            training=training,
+            plan=self.plan,
+            kept=kept,
+            tensor_files=files,
+            reference=reference,
         )
 
     def outcome(self):

@@ -13,7 +13,7 @@ from torch.optim import lr_scheduler
 from torch.utils.data import DataLoader, Dataset, SubsetRandomSampler
 
 from fedjob_client import script
-from fedjob_client.errors import TrainerError
+from fedjob_client.errors import ScriptFaultError, TrainerError
 from tests.adapters.driven_scripts import OneClientJob, assert_restarts_change_nothing
 
 pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")  # advice about workers
@@ -150,6 +150,21 @@ def test_the_schedule_continues_and_its_end_is_an_error(settings, rates, message
     with pytest.raises(TrainerError, match=message):
         job.run(partial(fit, max_epochs=2, **settings), "t1 t2 t3 t4")
     assert [result.metrics["learning_rate"] for result in job.results.values()] == pytest.approx(rates)
+
+
+@pytest.mark.parametrize(
+    ("schedule", "rounds", "message"), [(by_epoch, 5, "raise max_epochs"), (ending_early, 4, "ends before round 2")]
+)
+def test_a_job_that_outlasts_the_schedule_is_refused_in_round_1(schedule, rounds, message):
+    with pytest.raises(ScriptFaultError, match=message):
+        OneClientJob().until(rounds).run(partial(fit, schedule=schedule, max_epochs=4), "t1")
+
+
+@pytest.mark.parametrize("schedule", [by_epoch, by_step])
+@pytest.mark.parametrize("steps", ["t1 t2 t3 t4", "s1 s2 t3 t4"])
+def test_a_job_may_be_as_long_as_the_schedule(schedule, steps):
+    own = partial(fit, schedule=schedule, max_epochs=4)
+    assert OneClientJob().until(4).run(own, steps).outcome() == OneClientJob().run(own, steps).outcome()
 
 
 @pytest.mark.parametrize(("schedule", "accumulation", "steps"), [(by_epoch, 1, 3), (by_step, 2, 2)])

@@ -7,11 +7,13 @@ import numpy as np
 import pytest
 import torch
 import transformers as hf
+from safetensors.numpy import load_file
 from transformers.trainer_callback import ExportableState
 
 from fedjob_client import script
 from fedjob_client.errors import ScriptFaultError, TrainerError
 from fedjob_client.script._reference import _note_reference
+from fedjob_protocol.training import TrainingConfig
 from tests.adapters.driven_scripts import OneClientJob, assert_restarts_change_nothing
 from tests.adapters.tiny_bases import texts, write_base
 
@@ -103,6 +105,71 @@ def test_the_schedule_continues_and_its_end_is_an_error():
     with pytest.raises(TrainerError, match=r"outlasts.*raise num_train_epochs.*9 of 10 steps are done"):
         job.run(partial(train, num_train_epochs=2), "t1 t2 t3 t4")
     assert [result.metrics["learning_rate"] for result in job.results.values()] == pytest.approx([0.1, 0.07, 0.04])
+
+
+@pytest.mark.parametrize(("rounds", "whole"), [(3, None), (2, TrainingConfig(epochs=2))], ids=["job", "trial"])
+def test_a_job_that_outlasts_the_epochs_is_refused_before_a_step(rounds, whole):
+    job = OneClientJob().until(rounds, whole)
+    with pytest.raises(ScriptFaultError, match=r"outlasts.*raise num_train_epochs.*0 of 10 steps are done"):
+        job.run(partial(train, num_train_epochs=2), "t1")
+    OneClientJob().until(2).run(partial(train, num_train_epochs=2), "t1 t2")
+
+
+class Headed(hf.Trainer):
+    """Has a loss with weights, which also refers to the model. Its optimizer has a further weight without a name."""
+
+    def __init__(self, model, *arguments, **named):
+        super().__init__(model, *arguments, **named)
+        self.losses = {"main": torch.nn.ModuleDict({"model": model, "head": torch.nn.Linear(1, 1)})}
+        scale = torch.ones(1, requires_grad=True)
+        self.scaled = lambda scores: scale * scores
+        trained = [item for item in self.losses["main"].parameters() if item.requires_grad]
+        self.optimizer = torch.optim.Adam([*trained, scale], 0.1)
+        self.optimizer.register_step_post_hook(lambda optimizer, *_: optimizer.zero_grad())
+
+    def compute_loss(self, model, inputs, return_outputs=False, **_):
+        scores = self.scaled(self.losses["main"].head(model(**inputs)["logits"][:, -1:].reshape(-1, 1)))
+        loss = (scores - 1).square().mean()
+        return (loss, {"logits": scores}) if return_outputs else loss
+
+
+def with_head(model=None, rows=ROWS):
+    torch.manual_seed(0)
+    settings = {"num_train_epochs": 3, "max_grad_norm": 0.1, "remove_unused_columns": False}
+    args = hf.TrainingArguments("output", use_cpu=True, disable_tqdm=True, **settings)
+    trainer = Headed(model() if model else Net(0), args, train_dataset=rows[:8], eval_dataset=rows[8:] or None)
+    script.federate(trainer)
+    trainer.train()
+    return trainer
+
+
+def test_the_weights_of_a_loss_are_shared_and_train_as_they_do_alone():
+    job = assert_restarts_change_nothing(with_head)
+    alone = with_head()
+    expected = {
+        f"beside_model.losses.main.head.{name}": value for name, value in alone.losses["main"].head.state_dict().items()
+    }
+    expected |= alone.model.state_dict() | {"beside_model.0": alone.scaled(1).detach()}
+    assert job.models[3].keys() == expected.keys()
+    for name, value in expected.items():
+        np.testing.assert_allclose(job.models[3][name], value, rtol=1e-4, atol=1e-6)
+
+
+@pytest.mark.parametrize("lora", [False, True])
+def test_a_model_with_weights_beside_it_is_exported_without_them(lora):
+    def model():
+        sizes = {"hidden_size": 4, "num_hidden_layers": 1, "num_attention_heads": 1, "intermediate_size": 4}
+        base = hf.BertForSequenceClassification(hf.BertConfig(vocab_size=5, **sizes))
+        peft = pytest.importorskip("peft")
+        return peft.get_peft_model(base, peft.LoraConfig(r=1, target_modules=["query"])) if lora else base
+
+    job = OneClientJob().run(partial(with_head, model, [{"input_ids": torch.tensor([1, 2])}] * 8), "t1 x1")
+    (file,) = Path("exported").glob("*.safetensors")
+    own = {name: array for name, array in job.models[1].items() if not name.startswith("beside_model.")}
+    assert 0 < len(own) == len(job.models[1]) - 3
+    saved = load_file(file)
+    assert sorted(array.tobytes() for array in saved.values()) == sorted(array.tobytes() for array in own.values())
+    assert job.ready.model.description.pretrained
 
 
 @pytest.mark.slow_except("random-2", "sequential-1")

@@ -79,7 +79,7 @@ def test_an_own_evaluation_has_the_weight_of_its_test_loader(split, stated, weig
 def test_ignored_settings_are_found(options, unread):
     trainer = trainer_of(**options)
     config = TrainConfig(round=1, epochs=2, batch_size=3, learning_rate=0.01, optimizer={"name": "Adam"}, proximal_mu=1)
-    assert _watched_training(trainer, trainer.init(1), config)[1] == unread
+    assert _watched_training(trainer, trainer.init(1), config, (), set())[1] == unread
 
 
 def test_only_parameters_without_a_gradient_may_be_variances():

@@ -75,6 +75,8 @@ def trial_settings(
         evaluator_has_data=job.spec.evaluation.data is not None,
         evaluator=_evaluator(job, import_path),
         must_train=must_train(job.spec),
+        last_round=job.spec.rounds,
+        whole_training=training_config(job, round_number=1, index=index),
         neighbour=_neighbour(job, index, import_path),
         leaks=_leak_check(job, index, import_path, chosen),
         host=_host_to_measure(job, index, import_path, chosen),

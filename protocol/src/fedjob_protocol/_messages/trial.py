@@ -54,6 +54,10 @@ class TrialOptions(Message):
     """The coding of columns and classes for all sites, or ``None`` to derive one from this client's data."""
     must_train: bool = False
     """True if the job fails unless a script changes the model."""
+    last_round: int | None = None
+    """The round that a script's schedule has to reach."""
+    whole_training: TrainingConfig | None = None
+    """The settings of the job's rounds, which the trial shortens."""
     neighbour: ClientConfig | None = None
     """Another client with the same script, which is tried if the script may compute a buffer from its data."""
     leaks: LeakCheck | None = None

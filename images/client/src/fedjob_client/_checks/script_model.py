@@ -9,15 +9,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-import numpy as np
-
-from fedjob_client._checks.script_restart import after_update, check_script_restart, delta_in_round, halfway
+from fedjob_client._checks.script_restart import check_script_restart, delta_in_round, halfway
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._scripts.trainer import ScriptTrainer
 from fedjob_client._training.wrappers import script_of
 from fedjob_client.errors import SettingsError
-from fedjob_client.script._watch.faults import MODEL_IGNORED
 from fedjob_client.settings import trial_settings
 from fedjob_client.trainer import Params
 from fedjob_protocol._messages.trial import UNCHANGED_REMEDY, TrialOptions
@@ -36,16 +33,13 @@ def check_script(
     ``constants`` has the tensors that `check_buffers` should compare with those of a second client.
 
     Raises:
-        SettingsError: The script never changes the model, ignores it, or has undeclared state.
+        SettingsError: The script never changes the model, or has undeclared state.
     """
     index = job.config.index
     if options.must_train and _is_zero(delta):
         job.call(index, partial(_check_changes, base, training), step=(2, 0))
     first = _script(job)
-    results: dict[str, Any] = check_script_restart(job, halfway(base, delta), training)
-    needs_test = results["restart"] == "Same" and first.ready.kept_names and not first.observed.is_watched
-    if needs_test and _ignores_model(job, base, delta, training):
-        raise SettingsError(MODEL_IGNORED)
+    results: dict[str, Any] = check_script_restart(job, halfway(base, delta), training, options.last_round)
     constants = [name for name in first.ready.model.presets if name in delta and not delta[name].any()]
     if constants:
         results["constants"] = constants
@@ -82,21 +76,3 @@ def _check_changes(base: Params, training: TrainingConfig, job: Loaded) -> None:
         if not examples or not _is_zero(delta):
             return
     raise SettingsError(f"the script has left its model unchanged in {MAX_IDLE_ROUNDS} rounds; {UNCHANGED_REMEDY}")
-
-
-def _ignores_model(job: Loaded, base: Params, delta: Params, training: TrainingConfig) -> bool:
-    """Return whether round 2 ends with the same weights from two global models, without having converged."""
-
-    def trained_from(start: Params) -> Params:
-        change, _ = job.call(job.config.index, lambda job: delta_in_round(job, start, training, 2), step=(2, 0))
-        return after_update(start, change)
-
-    own = after_update(base, delta)
-    result = trained_from(own)
-    progress = _distance(result, own)
-    is_moving = progress > 0.01 * _distance(own, base) > 0
-    return is_moving and _distance(result, trained_from(halfway(base, delta))) < 1e-5 * _distance(own, base)
-
-
-def _distance(first: Params, second: Params) -> float:
-    return float(np.linalg.norm([np.linalg.norm(first[name] - second[name]) for name in first]))

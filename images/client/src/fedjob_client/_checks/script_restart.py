@@ -30,18 +30,26 @@ UNSEEDED: Final = (
 )
 
 
-def check_script_restart(job: Loaded, base: Params, training: TrainingConfig) -> dict[str, str]:
+def check_script_restart(
+    job: Loaded, base: Params, training: TrainingConfig, last_round: int | None = None
+) -> dict[str, str]:
     """Return the verdict for the trial's results; raise `SettingsError` if the script has undeclared state."""
     if source := privacy_source():
         _tell(f"not checked, since {source} adds secret noise, which differs in every run")
         return {"restart": "Unknown"}
-    train = partial(job.call, job.config.index, partial(_digests, base, training), step=(ROUNDS[0], 0))
-    _tell("training two more rounds, and repeating them in a new process")
+    rounds = [number for number in ROUNDS if number <= (last_round or number)]  # a schedule may end with the job
+    if not rounds:
+        _tell("not checked, since the job has only one round")
+        return {"restart": "Unknown"}
+    train = partial(job.call, job.config.index, partial(_digests, base, training, rounds), step=(ROUNDS[0], 0))
+    _tell(f"training up to round {rounds[-1]}, and repeating that in a new process")
     undisturbed = train()
     job.discard_trainer()
     restarted = train()
     if restarted == undisturbed:
-        _tell("the new process gives the same updates; state that first matters after round 3 would not show")
+        _tell(
+            f"the new process gives the same updates; state that first matters after round {rounds[-1]} would not show"
+        )
         return {"restart": "Same"}
     job.discard_trainer()
     if train() == restarted:
@@ -67,9 +75,9 @@ def delta_in_round(job: Loaded, base: Params, training: TrainingConfig, number: 
     return delta_of(update, base), update.num_examples
 
 
-def _digests(base: Params, training: TrainingConfig, job: Loaded) -> list[str]:
+def _digests(base: Params, training: TrainingConfig, rounds: list[int], job: Loaded) -> list[str]:
     digests = []
-    for number in ROUNDS:
+    for number in rounds:
         delta, examples = delta_in_round(job, base, training, number)
         digests.append(_update_digest(delta, examples))
         base = halfway(base, delta)

@@ -30,6 +30,7 @@ from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client._lifecycle.workload import tables_part
 from fedjob_client._program.backend import idle_gpus
 from fedjob_client._program.loading import JobLoader
+from fedjob_client._scripts.messages import Plan
 from fedjob_client._tasks.training_checks import check_scales, check_training
 from fedjob_client._training.quantization import narrow_tensors
 from fedjob_client._training.random_rounding import check_roundable
@@ -133,13 +134,14 @@ def _call_trainer(
     base = job.call(index, partial(_init, results), step=(0, 0))
     job.take_initial(base)
     _check_update_type(job, base, training)
+    if script := script_of(job.trainer):
+        script.plan = Plan(last_round=options.last_round, training=options.whole_training)
     with watching_globals(own_modules(job.config)) as first:
         delta = job.call(index, partial(_train, results, base, training), step=(1, 0))
     if idle := idle_gpus(job.config, job.trainer):
         results["idle_gpus"] = idle
         print(f"gpus: this client {idle}")
     _check_state(results, job)
-    script = script_of(job.trainer)
     needs_no_evaluate = script and not script.ready.can_evaluate and not options.evaluates
     if callable(getattr(job.trainer, "evaluate", None)) and not needs_no_evaluate:
         after = after_update(base, delta)

@@ -27,7 +27,7 @@ from fedjob_client._adapter import adapter_of
 from fedjob_client._lifecycle.attributes import seeds_each_training
 from fedjob_client._lifecycle.generators import States, current_states, moved_states, set_states
 from fedjob_client._lifecycle.profile import TrainerProfile
-from fedjob_client._lifecycle.rates import check_rates, rates_in
+from fedjob_client._lifecycle.rates import check_origins, check_rates, rate_origins, rates_in
 from fedjob_client._lifecycle.state_files import (
     INITIAL_STEP,
     NOTHING,
@@ -382,6 +382,7 @@ class StateKeeper:
                 self._first_rates = {} if self.profile.keeps_nothing else rates_in(self._trainer)
                 self._state.restore(kept)
                 check_rates(kept.rates, self._first_rates, self._trainer)
+                check_origins(kept.rate_origins, self.profile.code, self._trainer)
             elif not self._state.rewind(kept, is_last_capture=files.previous == self._stored_at):
                 return False
         except MemoryError:
@@ -451,6 +452,12 @@ class StateKeeper:
         after = replace(captured or before, generators=generators, since=before.since, trained=before.trained)
         if after.has_values or "cuda" in generators:
             after = replace(after, device=self._state.device, rates=self._first_rates)
+        if self._needs_values(after) and not after.is_explicit:
+            profile = self.profile
+            origins = rate_origins(
+                self._trainer, self._first_rates, before.rate_origins, profile.code, profile.job_rate
+            )
+            after = replace(after, rate_origins=origins)
         if self.settings.stateless:
             self._check_stateless(self.settings.stateless, before, after)
         elif after.since is None and self._carries_over(before, after):

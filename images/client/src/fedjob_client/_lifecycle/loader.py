@@ -101,6 +101,7 @@ class TrainerLoader:
         set_identity(os.environ, config)
         self._data = _data_of(config, is_member=self._is_member)
         self._provenance = self._track(config, self._data)
+        self.profile.code = self._provenance.told.trainer_fingerprint or ""
         self._data_reads: set[str] = set()
         """The fields of the data's settings that the user's trainers have read."""
         self._factory = self._import_code(config)

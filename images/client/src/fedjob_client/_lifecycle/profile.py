@@ -42,6 +42,10 @@ class TrainerProfile:
         self.first_states = first_states
         self.keeps_nothing = False
         """True if the trainer is one of ours, whose attributes need no inspection."""
+        self.code = ""
+        """The fingerprint of the trainer's code."""
+        self.job_rate: float | None = None
+        """The manifest's learning rate, if the last training has read it."""
         self.unstable: frozenset[str] | None = None
         """Attributes that the constructor creates differently each time. Only a host finds them out."""
         self.has_failed_write = False

@@ -25,6 +25,30 @@ def check_rates(first: Mapping[str, float], present: Mapping[str, float], restor
         raise ValueError(f"it would override {path}, which began at {first[path]}, and is {present[path]} in the code")
 
 
+def rate_origins(
+    trainer: Any, first: Mapping[str, float], known: Mapping[str, str], code: str, job_rate: float | None
+) -> dict[str, str]:
+    """Return the attributes with rates that the constructor has not set, each with the code that has created it.
+
+    That is empty for one with the ``job_rate``, which follows the manifest. Those that are ``known`` stay as they are.
+    """
+    created: dict[str, set[float]] = {}
+    for path, rate in rates_in(trainer).items():
+        if path not in first:
+            created.setdefault(path.split(".")[1], set()).add(rate)
+    return {name: known.get(name, "" if job_rate in rates else code) for name, rates in created.items()}
+
+
+def check_origins(origins: Mapping[str, str], code: str, trainer: Any) -> None:
+    """Raise `ValueError` if other code has created a stored rate. Only a new training could tell its present value."""
+    stale = [name for name, origin in origins.items() if origin not in ("", code)]
+    if stale and not getattr(type(trainer), "keeps_stored_rates", False):
+        raise ValueError(
+            f"the code has changed, and the stored self.{stale[0]} would override an edit of its learning rate. If "
+            "that rate is unchanged, or train sets it in each round, declare keeps_stored_rates = True in the class"
+        )
+
+
 def _rates(path: str, fields: Mapping[Any, Any], depth: int) -> Iterator[tuple[str, float]]:
     for key, value in list(fields.items()):
         if isinstance(value, int | float):

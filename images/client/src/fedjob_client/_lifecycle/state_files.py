@@ -56,6 +56,8 @@ class Kept:
     """The trainer's device of PyTorch, such as ``cpu`` or ``cuda:1``, if it is known."""
     rates: dict[str, float] = field(default_factory=dict)
     """The learning rates that the constructor had set."""
+    rate_origins: dict[str, str] = field(default_factory=dict)
+    """The attributes with further learning rates, each with the fingerprint of the code that has created it."""
 
     @property
     def has_values(self) -> bool:

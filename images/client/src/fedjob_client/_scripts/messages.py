@@ -20,6 +20,7 @@ from fedjob_protocol._runtime.environment import SCRIPT_VARIABLE
 from fedjob_protocol._runtime.heap import LARGE_BYTES
 from fedjob_protocol._runtime.long_variables import as_variables, long_variable
 from fedjob_protocol._tables.csv_columns import CsvColumns
+from fedjob_protocol.training import TrainingConfig
 
 KeptStates: TypeAlias = dict[str, bytes]
 """The pickled states of one rank's ``keep``, under names such as ``keep[0] (Adam)``."""
@@ -110,8 +111,6 @@ class Observed:
     columns: CsvColumns | None
     numberings: list[list[dict[str, int]]]
     """The numbers of the classes, for each data set of each loader that was used."""
-    is_watched: bool
-    """True if a pass that ignores the global model would be noticed."""
     halves: dict[str, str] = field(default_factory=dict)
     """The tensors that are in 16 bits now, with their types."""
 
@@ -145,6 +144,15 @@ class SavePretrained:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """The rounds that a script's schedules have to cover."""
+
+    last_round: int | None = None
+    training: TrainingConfig | None = None
+    """The settings of the job's rounds, if a trial shortens them."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StepRequest:
     """Asks for a training or an evaluation. The answer is a `StepResult`."""
 
@@ -152,6 +160,7 @@ class StepRequest:
     params: Params
     training: dict[str, Any] | None
     """The fields of the `TrainConfig`; ``None`` for an evaluation."""
+    plan: Plan = Plan()
     kept: KeptStates = field(default_factory=dict)
     """Empty before the first training."""
     tensor_files: frozenset[str] = frozenset()
@@ -172,6 +181,9 @@ class Change:
     step_sizes: dict[str, float] | None = None
     checksum: int = 0
     """Of the learned tensors, in which all ranks have to agree."""
+    start: Params = field(default_factory=dict)
+    end: Params = field(default_factory=dict)
+    """Samples of the tensors before and after a pass that no optimizer of PyTorch has shown to use the global model."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -19,7 +19,7 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob_client._adapter import METHODS, Adapter
-from fedjob_client._instrumentation.step_meter import meter_of
+from fedjob_client._instrumentation.step_meter import StepMeter, meter_of
 from fedjob_client._instrumentation.watched_settings import reads_of
 from fedjob_client._remote import shared_memory
 from fedjob_client._remote.causes import RemoteError
@@ -30,15 +30,18 @@ from fedjob_client._scripts.arguments import script_arguments
 from fedjob_client._scripts.messages import (
     CARRIED,
     UNLISTED,
+    Change,
     Initialize,
     Launch,
     Observed,
+    Plan,
     Ready,
     SavePretrained,
     StepRequest,
     StepResult,
     tensor_file,
 )
+from fedjob_client._scripts.own_copy import MODEL_IGNORED, ignores_model, suspect_tensors
 from fedjob_client._scripts.process import start_script
 from fedjob_client._scripts.step_pipe import open_step_pipe, read_steps
 from fedjob_client.errors import (
@@ -132,6 +135,9 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
         """The tensors of the state that the client has stored. It repeats a step from there, whatever that has done."""
         self.initial: Params | None = None
         """The job's model of round 0, for a script whose reference it is."""
+        self.plan = Plan()
+        self._last_end: Params | None = {}
+        """Samples of the last training's result; ``None`` once the script has been tested for an own copy."""
         self.num_test_examples: int | None = None
         self.processes = Children("the script's process")
         self._step_reader, self._step_writer = open_step_pipe()
@@ -166,10 +172,14 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
             check_cancelled()
             read_steps(self._step_reader, meter)
 
+        request = StepRequest(round=config.round, params=params, training=training, plan=self.plan)
+        state_before = self.state
         try:
-            first = self.step(StepRequest(round=config.round, params=params, training=training), watch)
+            first = self.step(request, watch)
         finally:
             read_steps(self._step_reader, meter)  # leaves no record for the next training
+        if names := self._suspects(first.change, may_follow_restart=config.round == 2 and bool(state_before)):
+            self._check_own_copy(request, state_before, first.change, names, check_cancelled)
         config.check_cancelled()
         reads_of(config).update(first.training_reads)
         meter.non_finite_step = first.suspect_step
@@ -269,6 +279,41 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
             frozen=lambda: model.frozen,
             has_personal_output=lambda: model.has_personal_output,
         )
+
+    def _suspects(self, change: Change, *, may_follow_restart: bool) -> list[str]:
+        """Return the tensors to test for an own copy. A repetition must not spend privacy, or hold a large model."""
+        last = self._last_end
+        if last is None or not change.end or self.observed.privacy_source or self.ready.model.is_sharded:
+            return []
+        self._last_end = change.end
+        is_testable = last or (may_follow_restart and self._config.clients != 1)  # a pod may serve only one round
+        return suspect_tensors(change, last) if is_testable else []
+
+    def _check_own_copy(
+        self, request: StepRequest, before: dict[str, list[bytes]], change: Change, names: list[str], watch: Watch
+    ) -> None:
+        """Raise `ScriptFaultError` if a pass has ignored the global model. Its repetitions leave no state."""
+
+        def repeat(params: Params, *, has_state: bool = True, spoils: bool = False) -> Params:
+            _log.info("repeating the pass%s, to test that it uses the global model", " from NaN" if spoils else "")
+            self.state = before if has_state else {}
+            end = self.step(replace(request, params=params), watch).change.end
+            if spoils:
+                self.processes.close()
+            return end
+
+        self._last_end = None
+        after = self.state
+        self._stored_files |= self._tensor_files()
+        try:
+            is_ignored = ignores_model(request.params, change, names, repeat)
+        except TrainerError:  # as scikit-learn raises for NaN; the next step has a new process
+            is_ignored = False
+        finally:
+            self.state = after
+            read_steps(self._step_reader, StepMeter())
+        if is_ignored:
+            raise ScriptFaultError(MODEL_IGNORED)
 
     def _tensor_files(self) -> frozenset[str]:
         return frozenset(tensor_file(state) for states in self.state.values() for state in states)

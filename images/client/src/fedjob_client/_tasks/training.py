@@ -122,6 +122,7 @@ def _train(
             update = train(trainer, base, round_number, task, progress, config, job.context, site_cache=job.site_cache)
         else:
             update = _train_clipped(settings, trainer, base, round_number, task, progress)
+    job.keeper.profile.job_rate = task.config.learning_rate if "learning_rate" in progress.reads else None
     if job.keeper.can_repeat:
         job.watched = replace(seen, digest=update.digest)
     # The operator finds this in a plain job. Under masks, a zero must not enter a sum of which it is then told.

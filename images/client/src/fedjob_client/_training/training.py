@@ -31,6 +31,7 @@ from fedjob_client._instrumentation.watched_settings import WatchedConfig, check
 from fedjob_client._remote.pieces import pieces, zipped_pieces
 from fedjob_client._remote.shared_memory import fetched, is_on_disk
 from fedjob_client._reproducibility import nondeterminism
+from fedjob_client._scripts.messages import Plan
 from fedjob_client._training.copies import SMALL_ELEMENTS, is_unshared, lent, make_own
 from fedjob_client._training.description import described
 from fedjob_client._training.encoding import EncodedUpdate, encode_update, encode_weights, evenly_spaced, no_change
@@ -157,6 +158,8 @@ class TrainingProgress(StepMeter):
     """The first epoch whose loss is not finite."""
     history: deque[Mapping[str, float]] = field(default_factory=lambda: deque(maxlen=MAX_KEPT_EPOCHS))
     """Metrics of the last epochs, each with its number as ``epoch``."""
+    reads: set[str] = field(default_factory=set)
+    """The settings that a user's trainer has read."""
 
     @override
     def restart(self) -> None:
@@ -271,7 +274,8 @@ def _train_once(
     progress.restart()  # an algorithm may train several times in a round
     length = f"{config.local_steps} steps" if config.local_steps else f"{config.epochs} epochs"
     settings = f"{length}, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
-    if script_of(trainer):
+    if script := script_of(trainer):
+        script.plan = Plan(last_round=task.last_round)
         settings = "one pass of the script's loop"
     _log.info("round %d: training begins: %s", round_number, settings)
     train_config = TrainConfig(
@@ -281,9 +285,12 @@ def _train_once(
         check_cancelled=progress.check_cancelled,
         correction=correction,
     )
+    reads = progress.reads = set()
     with _locating(progress):
         # `lent` copies the base, unless the trainer is known to only read it.
-        update, unread = _watched_training(trainer, lent(trainer, base.params, "train"), train_config, task.edited)
+        update, unread = _watched_training(
+            trainer, lent(trainer, base.params, "train"), train_config, task.edited, reads
+        )
     seconds = time.perf_counter() - began
     progress.check_cancelled()
     delta, is_whole = _returned_arrays(update, base.params)
@@ -357,7 +364,7 @@ def reviewed(
 
 
 def _watched_training(
-    trainer: Trainer, params: Params, config: TrainConfig, edited: Sequence[str]
+    trainer: Trainer, params: Params, config: TrainConfig, edited: Sequence[str], reads: set[str]
 ) -> tuple[Update, list[str]]:
     """Call the trainer. Return its update, and the names of the settings that it never read.
 
@@ -366,7 +373,6 @@ def _watched_training(
     """
     if type(trainer) is BuiltinTrainer:  # it reads them all, and its steps may take only microseconds
         return trained(trainer, params, config), []
-    reads: set[str] = set()
     update = trained(trainer, params, WatchedConfig.of(config, reads))
     if update.num_examples:
         check_edits_read(edited, reads)

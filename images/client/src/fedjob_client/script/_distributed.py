@@ -20,9 +20,9 @@ from fedjob_client.script._model import Sharing, empty_delta
 from fedjob_client.script._module import ModuleModel, Start
 from fedjob_client.script._transfer import Transfer
 from fedjob_client.script._watch.census import Census, take_census
-from fedjob_client.script._watch.samples import is_weight, sample
+from fedjob_client.script._watch.samples import samples_of
 from fedjob_client.script._wrappers import unwrapped
-from fedjob_client.torch._tensors import _borrowed, as_array, stored_view, to_array
+from fedjob_client.torch._tensors import _borrowed, as_array, state_of, stored_view, to_array
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._numerics.tensors import half_type
 
@@ -59,7 +59,7 @@ class DistributedModel(ModuleModel):
 
     @override
     def converted(self, saved: Params) -> Params:
-        tensors = self._module.state_dict(keep_vars=True) | dict(self._module.named_buffers())
+        tensors = state_of(self._module) | dict(self._module.named_buffers())
         if self._launch.rank:  # rank 0 names each tensor that it has to compare with a saved one
             while key := self._transfer.of_first(""):
                 gathered(tensors[key])
@@ -84,7 +84,7 @@ class DistributedModel(ModuleModel):
         if config.correction and any(map(is_dtensor, tensors.values())):
             raise ScriptFaultError("the strategy corrects the gradients, which a sharded model cannot do; use FedProx")
         self._load(tensors, params)
-        samples = {name: sample(value) for name, value in tensors.items() if is_weight(value)}
+        samples = samples_of(tensors)
         return Start(sample=samples.__getitem__, delta=self._delta_from(params))
 
     @override

@@ -73,7 +73,10 @@ class KeptObjects:
         for position, item in enumerate(carried.unlisted if carried else ()):
             name = f"{UNLISTED}[{position}] ({type(item).__name__})"
             self._accesses[name] = _access(name, item)
-        self._rates = {name: _rates_in(access.read()) for name, access in self._accesses.items()}
+        followed = [item.state_dict for item in carried.schedules.schedules] if carried else []  # they take changes
+        self._rates = {
+            name: {} if access.read in followed else _rates_in(access.read()) for name, access in self._accesses.items()
+        }
         """For each object, the learning rates that the script has given it, which tell a change of the script."""
         self._first: KeptStates = {}
         self._digests: dict[str, bytes] = {}

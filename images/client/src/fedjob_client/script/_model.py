@@ -13,6 +13,7 @@ from fedjob_client._remote.shared_memory import Room
 from fedjob_client._scripts.messages import Change, ModelFacts
 from fedjob_client.errors import TrainerError, _MisuseError
 from fedjob_client.script._context import launch
+from fedjob_client.script._watch.samples import samples_of
 from fedjob_client.trainer import Params, check_shapes
 from fedjob_protocol._numerics.packed_arrays import PackedArrays, as_packed
 
@@ -44,7 +45,7 @@ class ScriptModel(Protocol):
 
     @property
     def is_watched(self) -> bool:
-        """True if a pass that ignores the global model would be noticed."""
+        """True if the script steps with an optimizer of PyTorch."""
 
     def weights(self) -> Iterable[Any]:
         """Return the script's own arrays or tensors that the job's model is loaded into."""
@@ -146,7 +147,8 @@ class ArrayModel:
                     f"write the trained arrays into that dict, as with {lost}.update(...)"
                 )
             compared = delta.values() if launch().ranks else ()
-            return Change(delta=delta, checksum=hash(tuple(xxhash.xxh3_64_intdigest(array.data) for array in compared)))
+            checksum = hash(tuple(xxhash.xxh3_64_intdigest(array.data) for array in compared))
+            return Change(delta=delta, checksum=checksum, start=samples_of(params), end=samples_of(trained))
 
         self.load(params)
         yield finish

@@ -25,7 +25,7 @@ from fedjob_client.script._watch.census import Census, reshard
 from fedjob_client.script._watch.copies import CopyWatch
 from fedjob_client.script._watch.evaluations import EvaluationWatch
 from fedjob_client.script._watch.passes import PassWatch
-from fedjob_client.script._watch.samples import sample
+from fedjob_client.script._watch.samples import sample, samples_of
 from fedjob_client.torch import _blocks as blocks
 from fedjob_client.torch import _state_dict as state_dict
 from fedjob_client.torch import _tensor_roles as roles
@@ -41,6 +41,7 @@ from fedjob_client.torch._tensors import (
     fingerprint,
     halves_of,
     parameters_in,
+    state_of,
     stored_bytes,
     stored_view,
     tensors_of,
@@ -203,13 +204,15 @@ class ModuleModel:
                 raise _MisuseError("strategy is FedProx, but no optimizer of torch.optim stepped the model; use one")
             copies.close()
             with _in_script_words():
-                state = self._module.state_dict(keep_vars=True)
+                state = state_of(self._module)
                 self._check_tensors(state)
                 watch.close()
                 self.carried.drop_used_gradients()  # frees memory for the difference
                 delta = start.delta(self._tensors(state), room)
                 step_sizes = term.corrected.sizes() if term.corrected else None
-            return Change(delta=delta, step_sizes=step_sizes, checksum=self._checksum())
+            end = {} if self.is_watched else samples_of(self._tensors(state))
+            began = {name: start.sample(name) for name in end}
+            return Change(delta=delta, step_sizes=step_sizes, checksum=self._checksum(), start=began, end=end)
 
         with (
             self.carried.schedules.following(config.round),

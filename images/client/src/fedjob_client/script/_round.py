@@ -10,6 +10,7 @@ from typing_extensions import override
 from fedjob_protocol._numerics.seeds import training_seed
 
 if TYPE_CHECKING:
+    from fedjob_client._scripts.messages import Plan
     from fedjob_client.trainer import TrainConfig
 
 
@@ -26,6 +27,8 @@ class Round(int):
     _config: "TrainConfig | None"
     _figures: Figures | None
     _number: int
+    _plan: "Plan"
+    """Only in a job."""
 
     def __new__(cls, index: int, config: "TrainConfig | None" = None, start: int = 0) -> Self:
         """Create the pass with an index; without ``config``, for a script that runs alone."""

@@ -10,28 +10,26 @@ import uuid
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from typing import Any, NamedTuple
+from numbers import Real
+from typing import Any, Final
 
 from torch.optim.lr_scheduler import LambdaLR, LRScheduler, ReduceLROnPlateau
 from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
 
 from fedjob_client.errors import ScriptFaultError
+from fedjob_client.script._forecast import Pace, can_end, is_of_timm, is_over, last_covered
 from fedjob_client.script._keep import CHANGED_SETTING
 from fedjob_client.script._model import RATE_SETTINGS
 from fedjob_client.script._optimizers import optimizers_in, parameters_of, parts_of
 from fedjob_client.script._watch.census import Census
 from fedjob_client.torch._internals import is_compiling
 
+OUTLASTED: Final = (
+    "the job outlasts the script's schedule, so whole rounds would train at the rate 0 or past its end; lengthen the "
+    "schedule to cover all rounds, or lower spec.rounds"
+)
+
 _log = logging.getLogger(__name__)
-
-
-class Pace(NamedTuple):
-    """The calls by which a pass steps a schedule."""
-
-    steps: int = 0
-    """The calls of ``step()``."""
-    offset: int | None = None
-    """For a call such as ``step(epoch + 1)``: its argument minus the round."""
 
 
 def unlisted(module: Any, keep: Sequence[Any], census: Census) -> list[Any]:
@@ -92,6 +90,10 @@ class Schedules:
         self._followers = [
             item for item in self.schedules if id(item) not in driven and not isinstance(item, ReduceLROnPlateau)
         ]
+        self._paced = [*self._followers, *(item for item in self.schedules if id(item) in driven)]
+        self._live: set[int] = set()
+        """Those of them that the last pass has stepped before they were over."""
+        self._foreseen: set[object] = set()
         self._first = [copy.deepcopy(item.state_dict()) for item in self.schedules]
         self._settings = {
             "process": uuid.uuid4().hex,
@@ -103,7 +105,7 @@ class Schedules:
         self._round: int | None = 0
         """The last round that this client has trained; ``None`` if its state does not tell."""
         self.paces: list[Pace] | None = None
-        """The pace in that round of each schedule that the script steps itself."""
+        """The pace in that round of each schedule that the script steps itself, and then of the driven ones."""
 
     def state_dict(self) -> dict[str, Any]:
         """Return the state, as plain data."""
@@ -129,10 +131,14 @@ class Schedules:
         for optimizer, old, new in zip(self._optimizers, stored["groups"], self._settings["groups"], strict=True):
             own = [item for item in self.schedules if any(part is optimizer for part in optimizers_in(item))]
             has_changed = _apply_to_groups(optimizer.param_groups, old, new)
-            if any(item in changed for item in own):
-                self._replay(own, optimizer, new)
-            elif not has_changed:
+            edited = [item for item in own if item in changed]
+            if not has_changed and not edited:
                 continue
+            if all(is_of_timm(item) or isinstance(item, ReduceLROnPlateau) for item in edited):
+                for schedule in own:
+                    self._adopt(schedule)
+            else:
+                self._replay(own, optimizer, new)
             rates = [group.get("lr") for group in optimizer.param_groups]
             _log.warning(
                 "the script's optimizer or schedule has changed; the rest follows it, from the rates %s", rates
@@ -152,13 +158,47 @@ class Schedules:
                         schedule.step()
                     if pace.offset is not None:
                         schedule.step(number - 1 + pace.offset)
-        paces = dict.fromkeys(map(id, self._followers), Pace())
+        paces = dict.fromkeys(map(id, self._paced), Pace())
+        self._live = set()
         with ExitStack() as stack:
-            for kind in {type(item) for item in self._followers}:
-                stack.enter_context(_counting(kind, paces, number))
+            for kind in {type(item) for item in self._paced}:
+                for method in ("step", "step_update") if hasattr(kind, "step_update") else ("step",):
+                    stack.enter_context(_counting(kind, method, paces, self._live, number))
             yield
         self._round = number
         self.paces = list(paces.values())
+
+    def check_length(self, last_round: int) -> None:
+        """After a pass, raise `ScriptFaultError` if all schedules will be over before the job's last round."""
+        number = self._round or 0
+        paced = list(zip(self._paced, self.paces or (), strict=True))
+        question = (last_round, *(pace.steps for _, pace in paced))
+        if question in self._foreseen or number > last_round or not 0 < len(paced) == len(self.schedules):
+            return
+        if not all(can_end(item, pace, last_round - number) for item, pace in paced):
+            return
+        self._foreseen.add(question)
+        with without_steps():
+            ends = [last_covered(item, pace, number, last_round) or 0 for item, pace in paced]
+        end = max(*ends, number if self._live else number - 1)
+        if end < last_round:
+            raise ScriptFaultError(OUTLASTED, f"its {type(self._paced[0]).__name__} ends before round {end + 1}")
+
+    def _adopt(self, schedule: Any) -> None:
+        """Give a schedule the settings that have changed. It keeps its progress, which they do not determine."""
+        place = self.schedules.index(schedule)
+        keys = _differing(self._stored["schedules"][place], self._settings["schedules"][place]) - {"_last_lr"}
+        schedule.load_state_dict(schedule.state_dict() | {key: copy.deepcopy(self._first[place][key]) for key in keys})
+        if "min_lrs" in keys:
+            for group, lowest in zip(schedule.optimizer.param_groups, schedule.min_lrs, strict=False):
+                group["lr"] = max(group["lr"], lowest)
+        pace = dict(zip(map(id, self._paced), self.paces or (), strict=False)).get(id(schedule))
+        if pace and is_of_timm(schedule):
+            positions = {method: last for method, (_, last) in pace.positions.items()}
+            if not positions and pace.offset is not None:  # release 0.6 has stored only that
+                positions["step"] = (self._round or 0) + pace.offset
+            for method, position in positions.items():
+                getattr(schedule, method)(position)
 
     def _missed(self, number: int) -> int:
         return 0 if self._round is None else number - 1 - self._round
@@ -180,39 +220,47 @@ class Schedules:
 
 
 @contextmanager
-def _counting(kind: Any, paces: dict[int, Pace], number: int) -> Iterator[None]:
-    """Note the calls of a class's ``step``. A wrapper in an instance would become a part of its state."""
-    step: Callable[..., Any] = kind.step
-    is_inherited = "step" not in vars(kind)
+def _counting(kind: Any, method: str, paces: dict[int, Pace], live: set[int], number: int) -> Iterator[None]:
+    """Note the calls of a class's method. A wrapper in an instance would become a part of its state."""
+    step: Callable[..., Any] = getattr(kind, method)
+    is_inherited = method not in vars(kind)
 
     def counted(schedule: Any, *arguments: Any, **named: Any) -> Any:
         if type(schedule) is kind and not is_compiling() and id(schedule) in paces:
-            epoch = arguments[0] if arguments else named.get("epoch")
+            position = arguments[0] if arguments else named.get("epoch", named.get("num_updates"))
             pace = paces[id(schedule)]
             if not arguments and not named:
-                paces[id(schedule)] = pace._replace(steps=pace.steps + 1)
-            elif isinstance(epoch, int) and abs(epoch - number) <= 1:
-                paces[id(schedule)] = pace._replace(offset=epoch - number)
+                pace = pace._replace(steps=pace.steps + 1)
+            elif method == "step" and isinstance(position, int) and abs(position - number) <= 1:
+                pace = pace._replace(offset=position - number)
+            if is_of_timm(schedule) and isinstance(position, Real):
+                first, _ = pace.positions.get(method, (position, None))
+                pace = pace._replace(positions={**pace.positions, method: (first, position)})
+            paces[id(schedule)] = pace
+            if id(schedule) not in live and not is_over(schedule):
+                live.add(id(schedule))
         return step(schedule, *arguments, **named)
 
-    kind.step = counted
+    setattr(kind, method, counted)
     try:
         yield
     finally:
         if is_inherited:
-            del kind.step
+            delattr(kind, method)
         else:
-            kind.step = step
+            setattr(kind, method, step)
 
 
 def _apply_to_groups(groups: list[dict[str, Any]], old: list[dict[str, Any]], new: list[dict[str, Any]]) -> bool:
     """Set the values that differ, and return whether there are any. A rate keeps the factor that the loop gave it."""
     has_changed = False
     for group, before, now in zip(groups, old, new, strict=False):  # the loop may have added groups
-        for key in _differing(before, now):
-            has_changed = True
-            factor = group[key] / before[key] if key == "lr" and before[key] else None
-            group[key] = now[key] if factor is None else factor * now[key]
+        keys = _differing(before, now)
+        has_changed |= bool(keys)
+        base = "initial_lr" if "initial_lr" in before.keys() & now.keys() else "lr"  # a warm-up begins at another
+        group.update({key: now[key] for key in keys - {"lr"}})
+        if base in keys:
+            group["lr"] = group["lr"] / before[base] * now[base] if before[base] else now["lr"]
     return has_changed
 
 

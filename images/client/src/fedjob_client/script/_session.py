@@ -178,6 +178,8 @@ class _Session:
                 for generator in self._kept.generators:
                     generator.seed(generator.digest(config.job_seed))
             result = yield from self._training(request, config)
+            if self._model.carried and request.plan.last_round:
+                self._model.carried.schedules.check_length(request.plan.last_round)
             is_first = is_new and not self._has_trained
             self._has_trained = True
             # Without any state, a late start looks like a restart, after which a trained array may just be resting.
@@ -207,6 +209,7 @@ class _Session:
             raise ScriptFaultError(faults.CONSTANTS_UNDECLARED, f"they are {shortened(self._facts.presets, 10)}")
         config = WatchedConfig.of(given, set())
         epoch = Round(request.round - 1, config, self._start)
+        epoch._plan = request.plan  # noqa: SLF001 - not for scripts
         with (
             self._model.training(request.params, config, Room(None if self._rank else request.room)) as finish,
             secret_noise(partial(object.__setattr__, config, "seed")),
@@ -294,6 +297,5 @@ class _Session:
             data_reads=frozenset(reads_of(self._client.data)),
             columns=order.found if order else None,
             numberings=[[numbering for _, numbering in classes_in(dataset)] for dataset in datasets],
-            is_watched=self._model.is_watched,
             halves=self._model.halves(),
         )

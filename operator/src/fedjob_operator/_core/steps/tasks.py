@@ -170,6 +170,7 @@ def _training_work(
         "must_read": tuple(settings_to_read(job, number)) if has_noise else (),
         "edited": edited_settings(job, pod.index),
         "best_round": job.status.best.round if job.status.best and has_own_models else None,
+        "last_round": job.spec.rounds if is_script(client_group(job, pod.index).trainer) else None,
         "guests": guests_among(context, current, pod, clients),
         "sum_url": _aggregator_url(context, sum_path),
         "masked_attempt": current.attempt if is_masked else None,

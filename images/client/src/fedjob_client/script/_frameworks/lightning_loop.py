@@ -15,9 +15,9 @@ from types import ModuleType
 from typing import Any, Final
 
 from torch import Tensor
-from torch.optim import lr_scheduler
 
 from fedjob_client.errors import _MisuseError
+from fedjob_client.script._forecast import ENDLESS_SCHEDULES
 from fedjob_client.script._frameworks import refusals
 from fedjob_client.script._frameworks.loaders import count_examples, has_length
 from fedjob_client.script._frameworks.pacer import Pacer, Position, StartRounds, TrainingData
@@ -38,15 +38,6 @@ INTERNALS: Final = (
     "epoch_loop.val_loop._combined_loader",
     "epoch_loop.on_run_start",
     "on_advance_end",
-)
-ENDLESS_SCHEDULES: Final = (
-    lr_scheduler.ConstantLR,
-    lr_scheduler.CosineAnnealingWarmRestarts,
-    lr_scheduler.CyclicLR,
-    lr_scheduler.ExponentialLR,
-    lr_scheduler.MultiStepLR,
-    lr_scheduler.ReduceLROnPlateau,
-    lr_scheduler.StepLR,
 )
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Protocol, TypeAlias
 
 from fedjob_client._instrumentation.step_meter import StepMeter, meter_of
-from fedjob_client.errors import _MisuseError
+from fedjob_client.errors import ScriptFaultError, _MisuseError
 from fedjob_client.randomness import privacy_source
 from fedjob_client.script._context import launch
 from fedjob_client.script._frameworks.loaders import continue_epoch, order_epoch, replace_own_seeds
@@ -16,6 +16,7 @@ from fedjob_client.script._frameworks.schedule import Horizon
 from fedjob_client.script._frameworks.streams import Place, Stream, is_stream
 from fedjob_client.script._round import Round
 from fedjob_client.script._schedules import without_steps
+from fedjob_protocol.training import TrainingConfig
 
 log = logging.getLogger(__name__)
 
@@ -110,9 +111,6 @@ class Pacer:
         self._loop = loop
         self._streams: list[Stream] = []
         self._tally = self._begin_round()
-        for horizon in loop.horizons():
-            left = horizon.rounds_left(self._steps_of(self._tally.round))
-            log.warning("%s of the script allows %d rounds, including this one", horizon.setting, left)
 
     @property
     def steps_left(self) -> int | None:
@@ -211,11 +209,15 @@ class Pacer:
 
     def _begin_round(self) -> _Tally:
         current = next(self._rounds)
-        steps = self._steps_of(current)
+        steps = self._steps_of(current.config)
+        plan = current._plan  # noqa: SLF001 - not for scripts
+        rounds_left = max((plan.last_round or 0) - current.number, 0) + 1
         position = self._loop.position
         missed = 0 if position.round is None else (current.number - 1 - position.round) * steps
         for horizon in self._loop.horizons():
-            replace(horizon, used=horizon.used + missed).check(steps)
+            replace(horizon, used=horizon.used + missed).check(
+                self._steps_of(plan.training or current.config), rounds_left
+            )
         if missed:
             epochs = (position.missed % self._data.steps + missed) // self._data.steps
             position.missed += missed
@@ -226,13 +228,13 @@ class Pacer:
         meter.planned_steps = steps
         return _Tally(round=current, meter=meter)
 
-    def _steps_of(self, current: Round) -> int:
-        if self._data.examples is None and not current.config.local_steps:
+    def _steps_of(self, training: TrainingConfig) -> int:
+        if self._data.examples is None and not training.local_steps:
             raise _MisuseError(
                 "the training data are a stream without a length, so a round cannot be measured in epochs; "
                 "set training.localSteps in the manifest"
             )
-        return current.config.local_steps or current.config.epochs * self._data.steps
+        return training.local_steps or training.epochs * self._data.steps
 
     def _end_pass(self) -> None:
         self._loop.position.epoch += 1
@@ -256,7 +258,7 @@ class Pacer:
         """Accept a round at the rate 0 only if the rate rises afterwards."""
         found = f"the script's learning rate was not above 0 in any step of round {self._tally.round.number}"
         if (self._rate() or 0) <= 0:
-            raise _MisuseError(f"{found}; lengthen its schedule so that it covers all rounds, or lower spec.rounds")
+            raise ScriptFaultError(f"{found}; lengthen its schedule so that it covers all rounds, or lower spec.rounds")
         log.warning("%s; it rises in the next", found)
 
     def _rate(self) -> float | None:

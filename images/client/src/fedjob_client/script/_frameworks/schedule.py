@@ -1,8 +1,8 @@
-"""Check that a round fits into the length that a script has planned for its training."""
+"""Check that a job fits into the length that a script has planned for its training."""
 
 from dataclasses import dataclass
 
-from fedjob_client.errors import _MisuseError
+from fedjob_client.errors import ScriptFaultError
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -14,15 +14,11 @@ class Horizon:
     setting: str
     """The argument of the library's trainer that sets the length."""
 
-    def rounds_left(self, round_steps: int) -> int:
-        """Return the number of whole rounds until the end."""
-        return max(self.length - self.used, 0) // round_steps
-
-    def check(self, round_steps: int) -> None:
-        """Raise `TrainerError` unless another round fits."""
-        if not self.rounds_left(round_steps):
-            raise _MisuseError(
+    def check(self, round_steps: int, rounds: int) -> None:
+        """Raise `ScriptFaultError` unless so many further rounds fit."""
+        if self.used + rounds * round_steps > self.length:
+            raise ScriptFaultError(
                 f"the job outlasts the script's schedule; raise {self.setting} to cover all rounds, "
                 "or lower spec.rounds",
-                f"{self.used} of {self.length} steps are done, and a round takes {round_steps}",
+                f"{self.used} of {self.length} steps are done, and {rounds} more rounds take {round_steps} each",
             )

@@ -5,6 +5,8 @@ A site's server may read these texts. Names and shapes follow them as details, w
 
 from typing import Final
 
+from fedjob_client._scripts import own_copy
+
 TRAINED_OUTSIDE: Final = (
     "the script trains parameters that are not in the job's model, so they would be neither averaged nor exported; put "
     "all modules into one torch.nn.ModuleDict, and name those that stay at each client in spec.model.exclude"
@@ -13,10 +15,7 @@ OTHER_WEIGHTS: Final = (
     "the script evaluates other weights than the global model's, such as an EMA; evaluate the model that script.rounds "
     "got, or a copy that evaluate makes of it, or put those weights beside it into one torch.nn.ModuleDict"
 )
-MODEL_IGNORED: Final = (
-    "the script continues from its own copy of the weights, so it loses the global model; train the model as each pass "
-    "gets it, and if the optimizer holds weights, as Lookahead does, create it or clear its state in each pass"
-)
+MODEL_IGNORED: Final = own_copy.MODEL_IGNORED
 _DECLARE: Final = (
     "name them in spec.model.exclude if each client has its own values, or in also_shared of script.rounds if those of "
     "the job's model count"

@@ -45,6 +45,11 @@ def sample(value: Any, like: Any = None) -> Array:
     return np.array(rounded.double().numpy()).reshape(-1)
 
 
+def samples_of(tensors: Mapping[str, Any]) -> dict[str, Array]:
+    """Return a `sample` of each weight."""
+    return {name: sample(value) for name, value in tensors.items() if is_weight(value)}
+
+
 def memory_of(value: Any) -> int:
     """Identify the memory of an array or a tensor, which its views have too."""
     if hasattr(value, "untyped_storage"):
