@@ -16,7 +16,8 @@ from fedjob import StorageError
 from fedjob._local.locations import exists, written
 from fedjob._manifest.checks import check_objects
 from fedjob_client._datasets.downloads import local_copy
-from fedjob_client.errors import DataError, StoreUnreachableError
+from fedjob_client._training.model_files import read_model_file
+from fedjob_client.errors import DataError, SettingsError, StoreUnreachableError
 from tests.stores.conftest import SECRET
 from tests.stores.relay import relay, serving
 from tests.support.waiting import wait_until
@@ -63,6 +64,15 @@ def test_a_large_object_is_streamed(bucket):
     finally:
         tracemalloc.stop()
     assert file.read_bytes() == content
+
+
+def test_an_initial_model_past_its_limit_is_not_downloaded(bucket, endpoint, monkeypatch):
+    url, sizes = bucket.put("initial", bytes(8 << 20)), []
+    with relay(endpoint, lambda data: sizes.append(len(data)) or True) as counted:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", counted)
+        with pytest.raises(SettingsError, match="has 8388608 bytes, the limit is 1000"):
+            read_model_file(url, None, max_bytes=1000)
+    assert sum(sizes) < 1 << 20
 
 
 def test_a_broken_transfer_leaves_nothing(bucket, endpoint, monkeypatch):
