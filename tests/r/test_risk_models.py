@@ -9,7 +9,7 @@ from tests.support.public_data import public_data
 from tests.unit.workloads.studies.cohorts import cohort
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.risk_models import measures, predictions
-from tests.unit.workloads.studies.trials import UNEVEN, uneven_trial
+from tests.unit.workloads.studies.trials import uneven_trial
 
 SPLINE = "ns(age, knots = c(45, 60), Boundary.knots = c(30, 80))"
 TERMS = f"{SPLINE} + arm * stage + smoker * log(crp) + factor(grade)"
@@ -187,5 +187,5 @@ def test_a_mixed_model_predicts_as_lme4_does_without_random_effects(tmp_path):
     lapply(fits, function(fit) unname(predict(fit, d, re.form = NA, type = "response")))
     """
     for outcome, expected in run_r(code, tmp_path).items():
-        report = paper(table, f"{outcome} ~ arm + log(crp) + (1 | .site)", parameters=UNEVEN)
+        report = paper(table, f"{outcome} ~ arm + log(crp) + (1 | .site)")
         assert predictions(report, table).columns["prediction"] == pytest.approx(expected, rel=1e-6)

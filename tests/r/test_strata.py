@@ -6,7 +6,7 @@ from itertools import product
 import pytest
 
 from tests.r.rscript import run_r
-from tests.unit.workloads.studies.trials import UNEVEN, effects, studied, uneven_trial
+from tests.unit.workloads.studies.trials import effects, studied, uneven_trial
 
 OUTCOMES = {"linear": "pressure", "logistic": "ill", "poisson": "visits"}
 TERMS = [
@@ -54,7 +54,7 @@ def test_strata_give_the_figures_of_a_factor_for_the_site(seed, references):
     model, terms, errors = CASES[seed]
     expected = references[seed]
     formula = f"{OUTCOMES[model]} ~ {terms} + strata(.site)" + " + cluster(family)" * (errors == "cluster")
-    result = studied(uneven_trial(seed), formula, parameters=UNEVEN, model=model, robust=errors == "robust")
+    result = studied(uneven_trial(seed), formula, model=model, robust=errors == "robust")
     ours = effects(result).values()
     assert [effect.estimate for effect in ours] == pytest.approx(expected["estimates"], rel=1e-6)
     assert [effect.standard_error for effect in ours] == pytest.approx(expected["errors"], rel=1e-6)

@@ -120,7 +120,8 @@ def test_a_fit_may_have_no_estimate_at_all():
     fit = simulate(Newton(omit_inestimable=True), sites, model="cox", parameters=OUTCOMES["cox"]).state.fit
     assert (fit.state, fit.estimates, [*reasons(fit)]) == ("Converged", (), ["arm"])
     split = [{"dose": range(60), "ill": [0] * 30 + [1] * 30}]
-    fit = simulate(Newton(omit_inestimable=True), split, model="logistic", rounds=80).state.fit
+    checked = {"recode": {"dose": {"checked": True}}}
+    fit = simulate(Newton(omit_inestimable=True), split, model="logistic", parameters=checked, rounds=80).state.fit
     assert (fit.state, fit.estimates, [*reasons(fit)]) == ("Converged", (), ["dose", None])
 
 

@@ -14,6 +14,8 @@ from fedjob_protocol.aggregator_api import Contribution, RoundRecord
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.checks.simulated_sites import table_trainers
+from fedjob_workloads._tables.survey.warnings import CONFIRM
+from tests.unit.workloads.studies.trials import as_checked
 
 
 def stored_study(table, formula, parameters=None, limits=OWN_CLIENT, **settings):
@@ -26,6 +28,9 @@ def stored_study(table, formula, parameters=None, limits=OWN_CLIENT, **settings)
     with TemporaryDirectory() as folder:
         trainers = table_trainers(study, tables, "none", parameters or {}, limits, Path(folder))
         survey, preparation = survey_here(trainers)
+        if any(CONFIRM in error for error in survey.errors):
+            trainers = table_trainers(study, tables, "none", as_checked(table, parameters), limits, Path(folder))
+            survey, preparation = survey_here(trainers)
         assert preparation, survey.errors
         end = run_rounds(study, [*trainers.values()], preparation, rounds=200)
     spec = {

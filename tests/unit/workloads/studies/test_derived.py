@@ -2,8 +2,10 @@
 
 import pytest
 
-from fedjob_client.errors import ClientError
+from fedjob_client.errors import ClientError, DataError
+from fedjob_client.testing import simulate
 from fedjob_protocol.algorithms import AlgorithmError, DisclosureError
+from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from tests.unit.workloads.studies.cohorts import cohort
 from tests.unit.workloads.studies.papers import paper
@@ -169,8 +171,9 @@ def test_the_comparison_of_sites_sees_through_a_name():
     table = trial(rows=450, sites=3)
     table.loc[table.centre == 2, "years"] *= 365
     derived = {"long": "years > 1", "late": 'stage == "ltae"'}
-    warnings = paper(table, "ill ~ arm", derived=derived, subset="long").warnings
-    assert any("years" in line and "site-2" in line for line in warnings)
+    sites = [part for _, part in table.groupby("centre")]
+    with pytest.raises(DataError, match="site-2: column 'years' has a median far"):
+        simulate(Study(formula="ill ~ arm", derived=derived, subset="long"), sites)
     with pytest.raises(AlgorithmError, match="compared with 'ltae'"):
         paper(table, "ill ~ arm", derived=derived, describe="late")
 

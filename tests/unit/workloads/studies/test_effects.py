@@ -6,7 +6,7 @@ import pytest
 from fedjob_operator._report.document import HIDDEN
 from fedjob_workloads._studies.algorithm import Study
 from tests.unit.workloads.studies.papers import paper
-from tests.unit.workloads.studies.trials import UNEVEN, studied, trial, uneven_trial
+from tests.unit.workloads.studies.trials import studied, trial, uneven_trial
 
 SPLINE = "ns(age, knots = c(45, 65), Boundary.knots = c(25, 85))"
 
@@ -179,7 +179,7 @@ def test_strata_give_the_risks_of_a_site_factor_although_sites_have_one_outcome_
     table = uneven_trial().assign(kept=lambda rows: (rows.centre != 1) * 1)
     table.loc[table.centre == 4, "ill"] = 1
     stratified, with_factor = (
-        studied(table, f"ill ~ arm + age + {term}", parameters=UNEVEN, effect="arm", **settings).effects.overall[0]
+        studied(table, f"ill ~ arm + age + {term}", effect="arm", **settings).effects.overall[0]
         for term in ("strata(.site)", ".site")
     )
     assert stratified.means[0].standard_error > 0

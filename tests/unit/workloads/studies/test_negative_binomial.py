@@ -6,7 +6,7 @@ import pytest
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._tables.newton.reasons import SEPARATED
 from tests.unit.workloads.studies.papers import paper
-from tests.unit.workloads.studies.trials import UNEVEN, effects, studied, trial, uneven_trial
+from tests.unit.workloads.studies.trials import effects, studied, trial, uneven_trial
 
 
 def overdispersed(table):
@@ -28,8 +28,8 @@ def test_without_overdispersion_it_is_the_poisson_model_and_says_so():
 @pytest.mark.costly
 def test_a_site_with_only_zeros_and_an_aliased_column_cost_only_their_own_estimates():
     table = overdispersed(uneven_trial())
-    fixed = effects(studied(table, "visits ~ age + I(2 * age) + .site", parameters=UNEVEN, model="negbin"))
-    stratified = effects(studied(table, "visits ~ age + strata(.site)", parameters=UNEVEN, model="negbin"))
+    fixed = effects(studied(table, "visits ~ age + I(2 * age) + .site", model="negbin"))
+    stratified = effects(studied(table, "visits ~ age + strata(.site)", model="negbin"))
     assert figures(fixed["age"]) == pytest.approx(figures(stratified["age"]))
     assert "collinear" in fixed["I(2 * age)"].reason
     assert SEPARATED in [effect.reason for effect in fixed.values()]

@@ -1,7 +1,7 @@
 import pytest
 
 from tests.unit.workloads.studies.papers import paper
-from tests.unit.workloads.studies.trials import UNEVEN, effects, studied, trial, uneven_trial
+from tests.unit.workloads.studies.trials import effects, studied, trial, uneven_trial
 
 
 def figures(effect):
@@ -20,8 +20,8 @@ def figures(effect):
     ],
 )
 def test_strata_give_the_estimates_errors_and_tests_of_a_term_for_the_site(formula, settings):
-    stratified = studied(uneven_trial(), f"{formula} + strata(.site)", parameters=UNEVEN, **settings)
-    fixed = studied(uneven_trial(), f"{formula} + .site", parameters=UNEVEN, **settings)
+    stratified = studied(uneven_trial(), f"{formula} + strata(.site)", **settings)
+    fixed = studied(uneven_trial(), f"{formula} + .site", **settings)
     shared = {name: effect for name, effect in effects(fixed).items() if not name.startswith((".site", "("))}
     assert effects(stratified).keys() == shared.keys()
     for name, effect in effects(stratified).items():

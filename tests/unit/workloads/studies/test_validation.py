@@ -15,7 +15,7 @@ from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from tests.unit.workloads.studies.cohorts import cohort
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.risk_models import measures
-from tests.unit.workloads.studies.trials import UNEVEN, studied, trial, uneven_trial
+from tests.unit.workloads.studies.trials import studied, trial, uneven_trial
 
 PUBLISHED = {"(Intercept)": -1.5, "age": 0.03, "stage=Late": 0.2, "stagemiddle": 0.1, "stage=final": 1}
 TIMED = "Surv(left, died) ~ age"
@@ -172,7 +172,7 @@ def test_settings_without_a_meaning_are_refused_before_the_job(formula, settings
 
 @pytest.mark.costly
 def test_one_small_site_withholds_the_figures_of_all_sites():
-    result = studied(uneven_trial(), "ill ~ age", parameters=UNEVEN, validation="leave-site-out")
+    result = studied(uneven_trial(), "ill ~ age", validation="leave-site-out")
     assert [performance.client for performance in result.validation] == [None]
     assert any("lacks figures by site" in note for note in result.notes)
 

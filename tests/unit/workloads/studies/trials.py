@@ -1,11 +1,15 @@
 """A made-up trial, and its study in one process."""
 
+from functools import partial
+
 import numpy as np
 import pandas as pd
 
+from fedjob_client.errors import DataError
 from fedjob_client.testing import simulate
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.schemas.result import term_name
+from fedjob_workloads._tables.survey.warnings import CONFIRM
 
 
 def trial(rows=240, seed=0, sites=2):
@@ -31,10 +35,6 @@ def trial(rows=240, seed=0, sites=2):
     )
 
 
-UNEVEN = {"recode": {outcome: {"checked": True} for outcome in ("ill", "visits", "pressure")}}
-"""The parameters which declare that the sites of `uneven_trial` truly differ."""
-
-
 def uneven_trial(seed=0):
     """Return a trial whose sites differ in age and risk. One has no events, and one has a single row."""
     table = trial(rows=280, seed=seed, sites=4)
@@ -45,10 +45,24 @@ def uneven_trial(seed=0):
     return table
 
 
+def as_checked(table, parameters):
+    """Declare that the sites differ on purpose in all columns. `test_doubtful_columns` tests the refusal."""
+    rules = (parameters or {}).get("recode", {})
+    renamed = {rule.get("from") for rule in rules.values()}
+    names = [name for name in table if name != "centre" and name not in renamed]
+    return (parameters or {}) | {"recode": rules | {name: rules.get(name, {}) | {"checked": True} for name in names}}
+
+
 def studied(table, formula, statistics=None, parameters=None, **settings):
     sites = [part.drop(columns="centre") for _, part in table.groupby("centre")]
     study = Study(formula=formula, **settings)
-    return simulate(study, sites, statistics=statistics, parameters=parameters, rounds=200).results[0]
+    run = partial(simulate, study, sites, statistics=statistics, rounds=200)
+    try:
+        return run(parameters=parameters).results[0]
+    except DataError as error:
+        if CONFIRM not in str(error):
+            raise
+    return run(parameters=as_checked(table, parameters)).results[0]
 
 
 def effects(result, kind="adjusted"):
