@@ -81,7 +81,8 @@ def checked(job: FederatedJob, plan: Plan) -> tuple[FederatedJob, Plan]:
     check_requirements(job, code)
     if not keeps_traits:
         job = with_traits(job, code, working_folder(job, code, plan.home))
-    check_here(job, working_folder(job, code, plan.home), code)
+    begun = job.model_copy(update={"status": resumed_run.load().status}) if resumed_run else job
+    check_here(begun, working_folder(job, code, plan.home), code)
     if scripts_of(job.spec):
         from fedjob._cluster.code.script_reading import warn_of_missing_lines  # noqa: PLC0415 - only for a script
 

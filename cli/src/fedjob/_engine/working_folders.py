@@ -19,8 +19,9 @@ def working_folders(job: FederatedJob, folder: RunFolder, home: Path, import_pat
     if not is_copied(job):
         yield {}
         return
+    begun = job.model_copy(update={"status": folder.load().status})
     with file_errors(folder.path):
-        workspace = open_workspace(workspace_of(job, home, import_path), folder.path)
+        workspace = open_workspace(workspace_of(begun, home, import_path), folder.path)
     root = Path(workspace.root)
     reads_data = any(runs_own_code(job.spec, group) for group in job.spec.client_groups)
     try:
