@@ -154,18 +154,31 @@ class LocalProject:
     def ask(self, formula, *, is_exception=False, may_fail_check=False, **settings):
         """Run a study as far as the sites allow."""
         parameters = as_in_manifest({"formula": formula, **settings})
-        job = self._job(parameters)
-        scope = analysis_of(job, Pins(job.spec.rounds, code=None, init_from=None))
-        cohorts = {site: load_cohort(self._folder_of(site)) for site in self.sites}
-        members = {site: self._member(site, scope, cohorts[site], is_exception) for site in self.sites}
-        analysis = Analysis(f"{formula} {settings or ''}".strip(), job, cohorts, members)
-        self.analyses.append(analysis)
-        _screen(analysis)
+        analysis = self._screened(formula, settings, is_exception=is_exception)
         if analysis.clearance:
             _survey(analysis, parameters)
             assert may_fail_check or not analysis.survey.errors, analysis.survey.errors
         if analysis.preparation:
             run_recorded(analysis, Study(**parameters))
+        return analysis
+
+    def tried(self, *models, trial="first"):
+        """Return the refusal of each formula in a trial, or ``None``."""
+        refusals = []
+        for formula in models:
+            analysis = self._screened(formula, {}, trial=trial)
+            assert analysis.clearance is None
+            refusals.append(analysis.refusal)
+        return refusals
+
+    def _screened(self, formula, settings, **granted):
+        job = self._job(as_in_manifest({"formula": formula, **settings}))
+        scope = analysis_of(job, Pins(job.spec.rounds, code=None, init_from=None))
+        cohorts = {site: load_cohort(self._folder_of(site)) for site in self.sites}
+        members = {site: self._member(site, scope, cohorts[site], granted) for site in self.sites}
+        analysis = Analysis(f"{formula} {settings or ''}".strip(), job, cohorts, members)
+        self.analyses.append(analysis)
+        _screen(analysis)
         return analysis
 
     def fit(self, formula, **settings):
@@ -182,10 +195,10 @@ class LocalProject:
         columns = [{"name": name, "categories": levels} for name, levels in self.categories.items() if name in read]
         asked = {"model": {"name": "none"}, "strategy": {"name": "Study", "parameters": parameters}}
         job = requested_job(parse_analysis(asked | {"columns": columns, "rounds": MAX_ROUNDS}), self.document, "heart")
-        metadata = job.metadata.model_copy(update={"uid": f"job-{len(self.analyses)}"})
+        metadata = job.metadata.model_copy(update={"uid": f"{self.document.name}-{len(self.analyses)}"})
         return job.model_copy(update={"metadata": metadata, "status": FederatedJobStatus(layout=layout(job.spec))})
 
-    def _member(self, site, scope, cohort, is_exception):
+    def _member(self, site, scope, cohort, granted):
         state = self.folder / site
         folder = state / scope.config.job_uid
         folder.mkdir()
@@ -194,7 +207,7 @@ class LocalProject:
             researcher="ada",
             folder=self._folder_of(site),
             cohort=cohort.state.version,
-            is_exception=is_exception,
+            **granted,
         )
         rule = SecureRule(parties={name: site_identity(self.folder / name).public for name in self.sites})
         columns = self.document.columns

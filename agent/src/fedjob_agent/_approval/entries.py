@@ -66,8 +66,10 @@ class JobEntries:
         """Return why a project's rules have refused a job, as this site has found it itself."""
         if record.project and record.start and record.notice.state is JobState.FAILED:
             with suppress(RefusedError):  # the project's verdict names the damaged file
-                history = ProjectHistory(self._folder.project_folder(record.project)).read()
-                return dict(history.causes).get(record.notice.analysis)
+                history = ProjectHistory(self._folder.project_folder(record.project))
+                if record.notice.request and record.notice.request.trial:
+                    history = history.copy_for(record.notice.request.trial)
+                return dict(history.read().causes).get(record.notice.analysis)
         return None
 
     def last_refusal(self, subject: str) -> tuple[str, str] | None:

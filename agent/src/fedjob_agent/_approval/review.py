@@ -40,7 +40,7 @@ from fedjob_agent._dialog.person import checked_reason, user_name, whole_digest
 from fedjob_agent._dialog.screen import Screen, section, section_lines
 from fedjob_agent._policy.member_refusal import remove_refusal
 from fedjob_agent._projects.records import ProjectStore
-from fedjob_agent._projects.review import ProjectReview, lists_new_analyses
+from fedjob_agent._projects.review import ProjectReview, awaits_trial, lists_new_analyses
 from fedjob_agent._projects.workload import cohorts_part
 from fedjob_agent._state.folder import AgentFolder, after_decision, reporting_write_errors
 from fedjob_client._policy.job_columns import column_filter
@@ -139,6 +139,9 @@ class Review:
             for each in waiting:
                 self._store.write(_as_shown(each.record, each.mandate))
         record = ProjectStore(self._folder).read(name)
+        if screen.can_approve and record and record.proposed and awaits_trial(record):
+            tried = cohorts_part().trial(self._folder, policy, record.proposed)
+            screen = replace(screen, sections=screen.sections + section("A trial of the list on your rows", tried))
         has_new_analyses = waiting or (screen.can_approve and record and lists_new_analyses(record))
         if not (has_new_analyses and record and record.proposed):
             return screen

@@ -17,7 +17,7 @@ from fedjob_agent._approval.records import JobRecord
 from fedjob_agent._approval.review import Review
 from fedjob_agent._dialog.screen import Screen
 from fedjob_agent._projects.records import ProjectStore
-from fedjob_agent._projects.review import lists_new_analyses
+from fedjob_agent._projects.review import awaits_trial
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._runtime.system import UTF8_STREAMS
@@ -34,7 +34,7 @@ def job_screen(folder: AgentFolder, record: JobRecord) -> Screen:
 def project_screen(folder: AgentFolder, name: str) -> Screen:
     """Describe a project, and remember that it was shown; raise `ClientError`."""
     record = ProjectStore(folder).read(name)
-    if record and (lists_new_analyses(record) or Review(folder).waiting(name)):
+    if record and (awaits_trial(record) or Review(folder).waiting(name)):
         return _in_process(folder, f"project/{name}")
     return Review(folder).project_screen(name)
 

@@ -4,11 +4,14 @@ Either can pause the project: the cohort if a patient's withdrawal cannot be hid
 no longer pass on the remaining rows. No row is read here. Functions raise `ClientError` if a file is damaged.
 """
 
+import shutil
 from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Final
 from zipfile import ZipFile
 
-from filelock import FileLock
+from filelock import FileLock, Timeout
 
 from fedjob_agent._projects.records import RECORD_FILE
 from fedjob_agent._state.folder import AgentFolder
@@ -27,6 +30,8 @@ from fedjob_client._policy.cohort_state import (
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._storage.durable import replacing
+
+_TRIAL_ROWS: Final = "trial-rows"
 
 
 def cohort_version(folder: AgentFolder, name: str) -> int | None:
@@ -61,6 +66,8 @@ def facts(folder: AgentFolder, name: str) -> Iterator[str]:
     path = folder.project_folder(name)
     if state := read_state(path):
         yield f"Rows of this site in the project: {state.rows} of {state.flow.offered}"
+        if state.flow.few_gaps:
+            yield f"Rows left out since few patients lack the same values: {state.flow.few_gaps}"
         if has_to_wait(path):
             yield "Removal of a patient: in progress; new analyses wait for it"
 
@@ -94,6 +101,27 @@ def delete(project_folder: Path) -> None:
     if any(project_folder.glob(f"{COHORT_FILE}*")):
         with changing(project_folder.parent):
             (project_folder / COHORT_FILE).unlink(missing_ok=True)
+
+
+@contextmanager
+def trial_folder(folder: AgentFolder, name: str) -> Iterator[Path]:
+    """Yield an empty folder for the rows of a steward's trial, and delete it afterwards."""
+    path = folder.project_folder(name) / _TRIAL_ROWS
+    with folder.lock(f"trial-{name}").acquire(timeout=-1):
+        shutil.rmtree(path, ignore_errors=True)
+        path.mkdir(mode=0o700)
+        try:
+            yield path
+        finally:
+            shutil.rmtree(path)
+
+
+def delete_trial_rows(folder: AgentFolder, name: str) -> None:
+    """Delete the rows that a killed trial has left."""
+    path = folder.project_folder(name) / _TRIAL_ROWS
+    if path.exists():
+        with suppress(Timeout), folder.lock(f"trial-{name}").acquire(timeout=0):
+            shutil.rmtree(path, ignore_errors=True)
 
 
 def freezing_lock(folder: AgentFolder, name: str) -> FileLock:

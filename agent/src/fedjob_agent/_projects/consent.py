@@ -12,7 +12,7 @@ from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.mandate import differences
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.catalogue import OfferedColumn
-from fedjob_protocol._federation.projects import COORDINATOR, REFRESH_RULE, Project
+from fedjob_protocol._federation.projects import COORDINATOR, FEW_GAPS, REFRESH_RULE, Project
 from fedjob_protocol._policy.workload import WorkloadPolicy
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol._registry.builtin import WORKLOAD_PARTS
@@ -25,7 +25,7 @@ def described(project: Project, policy: SitePolicy, federation: Iterable[str]) -
     left_out = [name for name in federation if name not in project.sites]
     return [
         *section("Who asks, and why", _askers(project)),
-        *section("Which data, and for how long", _data(project)),
+        *section("Which data, and for how long", _data(project, limits.min_cell)),
         *section("Which analyses", _analyses(project, policy)),
         *section("What leaves this site", _sent(project)),
         *section("Where the rules differ from your policy", _rules(project, limits, left_out)),
@@ -92,7 +92,7 @@ def _askers(project: Project) -> Iterator[str]:
     yield "The coordinator has written this. fedjob checks who signs an analysis, but not that it serves the purpose."
 
 
-def _data(project: Project) -> Iterator[str]:
+def _data(project: Project, min_cell: int) -> Iterator[str]:
     declared = {column.name: column for column in project.declared}
     yield f"Only these columns of {project.data}:"
     for name in project.columns:
@@ -105,6 +105,13 @@ def _data(project: Project) -> Iterator[str]:
         yield f"Only the patients with {literal(project.subset)}"
     if project.complete:
         yield f"Only the patients with a value in each of {_quoted(project.complete)}"
+    if project.analyses and not project.keep_incomplete and len(project.sites) >= MIN_PARTIES:
+        yield (
+            f"If fewer than {FEW_GAPS * min_cell} of your patients lack the values that tell the rows of two listed "
+            "models apart, or of a model and the project, they are left out, since a subtraction could show them. "
+            "That takes at most a tenth of your patients, and never changes rows that have been analysed. "
+            "Reports give their number for all sites together, unless it is small."
+        )
     yield "When you approve, your site keeps its own copy of these rows. Later exports do not change it."
     yield f"The last day is {project.until} (UTC). Your site then deletes the copy."
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from filelock import Timeout
 
-from fedjob_agent._projects.cohorts import delete, freezing_lock, has_rows
+from fedjob_agent._projects.cohorts import delete, delete_trial_rows, freezing_lock, has_rows
 from fedjob_agent._projects.records import ProjectRecord, ProjectStore
 from fedjob_protocol._runtime.process import utc_now
 
@@ -15,6 +15,7 @@ from fedjob_protocol._runtime.process import utc_now
 def enforce_end(store: ProjectStore, name: str) -> None:
     """Store that a project is over, if it is, and delete rows that no approval covers; raise `ClientError`."""
     folder = store.folder
+    delete_trial_rows(folder, name)
     if _covers_rows(_with_stored_end(store, name)) or not has_rows(folder, name):
         return
     # An approval that holds this lock calls this function when it has finished.

@@ -5,6 +5,7 @@ job's analysis. A request serves one job, on one version of the cohort. The site
 job. No row is read.
 """
 
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
@@ -16,6 +17,7 @@ from fedjob_client._policy.mandate import ProjectMandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import quote, shortened
+from fedjob_protocol._federation.analyses import analysis_in
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._federation.requests import REQUEST_TIME, SignedRequest, request_subject
@@ -56,12 +58,15 @@ def covering_project(
         raise RefusedError("request: a job of a project cannot continue another; run the analysis again")
     _check_sites(record.approved, analysis)
     _check_content(record.approved, analysis)
+    if request.trial:
+        _check_trial(record.approved, request, analysis)
     return ProjectMandate(
         document=record.approved,
         researcher=request.researcher,
         folder=store.folder.project_folder(name),
         cohort=cohort,
         is_exception=request.exception is not None,
+        trial=request.trial,
     )
 
 
@@ -125,6 +130,15 @@ def _check_sites(project: Project, analysis: JobScope) -> None:
         raise RefusedError(f"project: each sum of {project.name} needs all its sites; let every round wait for them")
     if len(project.sites) >= MIN_PARTIES and secure_aggregation(analysis.config.privacy) is None:
         raise RefusedError("project: the job has no secure aggregation; add spec.privacy.secureAggregation")
+
+
+def _check_trial(project: Project, request: SignedRequest, analysis: JobScope) -> None:
+    """Refuse any verdict that the steward has not approved. A trial leaves no trace in the ledger."""
+    with suppress(ValueError):
+        if len(project.sites) >= MIN_PARTIES and not request.exception and project.listed_as(analysis_in(analysis)):
+            return
+    problem = f"a trial is only for the listed analyses of a project with {MIN_PARTIES} or more sites"
+    raise RefusedError(f"request: {problem}, and has no exception; run the analysis itself")
 
 
 def _check_content(project: Project, analysis: JobScope) -> None:

@@ -336,8 +336,13 @@ class ProjectReview:
         yield f"To end it for good: {reject}"
 
 
+def awaits_trial(record: ProjectRecord) -> bool:
+    """Return whether a project's screen tries its list, for which it reads the site's rows."""
+    return bool(record.proposed and record.proposed.analyses) and record.proposed != record.approved
+
+
 def lists_new_analyses(record: ProjectRecord) -> bool:
-    """Return whether a project's screen compares analyses, for which it reads the site's rows."""
+    """Return whether a project's screen also compares analyses."""
     approved = record.approved.analyses if record.approved else ()
     return record.proposed is not None and any(entry not in approved for entry in record.proposed.analyses)
 

@@ -44,6 +44,10 @@ class WorkloadCohorts:
         """Compare the conditions by which analyses select rows. A ``project`` may amend the ``approved`` one."""
         return []
 
+    def trial(self, folder: AgentFolder, policy: SitePolicy, project: Project) -> list[str]:
+        """Tell a steward whether a project's listed analyses would pass on the site's rows. Nothing is sent or kept."""
+        return []
+
     def exception_facts(self, policy: SitePolicy, mandate: Mandate) -> list[str]:
         """Tell a steward what an exception from a project's rules would show of the site's own patients."""
         raise lacking_tables("project", "read a cohort")

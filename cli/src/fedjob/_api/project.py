@@ -13,6 +13,7 @@ from typing_extensions import override
 
 from fedjob._api.arguments import StrPath
 from fedjob._api.display import bullets, heading
+from fedjob._api.list_trial import judge_before_first_analysis, verdicts
 from fedjob._api.records import Records
 from fedjob._api.report import Report
 from fedjob._errors import FedjobError, ResultError, UsageError
@@ -28,7 +29,7 @@ from fedjob._federation.request_waiting import RequestWaiter
 from fedjob._local.locations import location, written
 from fedjob._observer import observer, warn
 from fedjob._results.workload import FileFormat, workload_formats
-from fedjob._tables import table_commands
+from fedjob._tables import RequestDraft, table_commands
 from fedjob_operator._report.transfer import unpacked
 from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol._federation.project_api import ProjectView, RequestView
@@ -64,6 +65,9 @@ class Project:
         An analysis that the project does not list waits for each site's steward. The call then prints for whom,
         through the logger `fedjob`. The analysis goes on if this call is interrupted.
 
+        Before a project's first analysis, this calls `check`, and warns of each refusal. If missing values may have
+        caused one, it raises instead, since the project's sample can only be amended until then. A second call goes on.
+
         Args:
             formula: The model to estimate, as in R: `"outcome ~ arm + age + strata(.site)"`. Or the name of a listed
                 analysis. Omit it to predict a `label`.
@@ -84,7 +88,10 @@ class Project:
         waiter = RequestWaiter(self._access, self.name, timeout)
         arguments = {"formula": formula, "model": model, "privacy": privacy, **parameters}
         arguments |= {"name": name, "exception": exception, "local_baseline": local_baseline}
-        report = self._report(waiter, *self._submit(waiter, arguments))
+        view = self._access.project(self.name)
+        draft = self._draft(view, arguments)
+        judge_before_first_analysis(self._access, view, waiter)
+        report = self._report(waiter, self._submit(waiter, view, draft, exception), draft.notes)
         for line in report.warnings:
             warn(line)
         return report
@@ -96,9 +103,19 @@ class Project:
 
         Request several that the project does not list, and each steward can approve them in one step.
         """
-        waiter = RequestWaiter(self._access, self.name, None)
-        submitted, _ = self._submit(waiter, {"formula": formula, "name": name, "exception": exception, **arguments})
-        return submitted.number
+        view = self._access.project(self.name)
+        draft = self._draft(view, {"formula": formula, "name": name, "exception": exception, **arguments})
+        return self._submit(RequestWaiter(self._access, self.name, None), view, draft, exception).number
+
+    def check(self, *, timeout: float | None = None) -> Records[None]:
+        """Return the sites' verdict on each listed analysis, as if they ran now and in their order. None of them runs.
+
+        The verdict is `Passes`, `Refused` or `Untried`. This waits until all sites have approved the project, which
+        needs three or more. It leaves the project's history as it is, so the project can still be amended.
+        """
+        view = self._access.project(self.name)
+        waiter = RequestWaiter(self._access, self.name, timeout)
+        return Records(verdicts(self._access, view, waiter), details=None)
 
     def listed(self) -> Records[None]:
         """Return a record for each analysis in the project's file, with the name by which `fit` runs it."""
@@ -149,15 +166,16 @@ class Project:
         """Stop one of your analyses, unless it has ended."""
         self._access.cancel(self.name, self._request(number))
 
-    def _submit(self, waiter: RequestWaiter, arguments: Mapping[str, Any]) -> tuple[RequestView, Sequence[str]]:
-        """Draft, sign and queue an analysis, and return it with the notes for its report."""
-        access = self._access
-        view = access.project(self.name)
-        draft = table_commands().draft_request(access.federation, view, arguments)
+    def _draft(self, view: ProjectView, arguments: Mapping[str, Any]) -> RequestDraft:
+        return table_commands().draft_request(self._access.federation, view, arguments)
+
+    def _submit(
+        self, waiter: RequestWaiter, view: ProjectView, draft: RequestDraft, exception: str | None
+    ) -> RequestView:
         for line in draft.warnings:
             warn(line)
-        submission = access.signed(view.project, draft.analysis, draft.subject, arguments["exception"])
-        return waiter.retrying(partial(access.submit, self.name, submission)), draft.notes
+        submission = self._access.signed(view.project, draft.analysis, draft.subject, exception)
+        return waiter.retrying(partial(self._access.submit, self.name, submission))
 
     def _request(self, number: int) -> RequestView:
         for request in self._access.requests(self.name):

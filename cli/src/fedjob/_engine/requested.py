@@ -116,7 +116,7 @@ class RequestedRuns:
 
     def _outcome(self, queued: QueuedRequest, project: Project, *, is_in_line: bool) -> RequestFailure | None:
         """Run the job of a request to its end, and return its failure."""
-        run = RunFolder(self._federation.path / "analyses" / project.name / f"{queued.number}-{queued.request.id[:8]}")
+        run = RunFolder(self._federation.path / "analyses" / project.name / f"{queued.label}-{queued.request.id[:8]}")
         try:
             job = self._run(queued_job(queued, project, self._federation.name), run, queued, is_in_line=is_in_line)
         except UnfitRequestError as error:

@@ -70,7 +70,13 @@ def project_column_rows(view: ProjectView) -> list[dict[str, Any]]:
 def gap_notes(project: Project) -> Iterator[str]:
     """Yield what it costs that some columns are not in ``complete``."""
     complete = set(map(name_key, project.complete))
-    if others := [name for name in project.columns if name_key(name) not in complete]:
+    protected = {key for model in project.protected_models for key in model} - complete
+    if protected:
+        yield (
+            f"where few patients of a site lack {shortened(sorted(protected), 10)}, a new cohort leaves them out, so "
+            "that the listed models can run; keepIncomplete: true keeps them"
+        )
+    if others := [name for name in project.columns if name_key(name) not in complete | protected]:
         yield (
             f"complete lacks {shortened(others, 10)}. If a few patients have no value in such a column, a model with "
             "it can be refused, or make later models fail. List the columns of the planned models there, above all the "

@@ -53,7 +53,14 @@ class ProjectAccess:
         check_name(project, "project")
         return self._ask(ProjectView, "GET", routes.PROJECT_PATH.format(project=project))
 
-    def signed(self, project: Project, analysis: RequestedAnalysis, subject: str, exception: str | None) -> Submission:
+    def signed(
+        self,
+        project: Project,
+        analysis: RequestedAnalysis,
+        subject: str,
+        exception: str | None,
+        trial: str | None = None,
+    ) -> Submission:
         """Return a new request; ``subject`` is the digest of the job that the analysis gives."""
         request = Request(
             id=secrets.token_hex(16),
@@ -62,6 +69,7 @@ class ProjectAccess:
             signed_at=utc_now(),
             subject=subject,
             exception=exception,
+            trial=trial,
         )
         return Submission(
             request=request,
@@ -73,9 +81,10 @@ class ProjectAccess:
         """Queue a request. A repetition runs nothing again."""
         return self._ask(RequestView, "POST", routes.REQUESTS_PATH.format(project=project), as_body(submission))
 
-    def requests(self, project: str) -> tuple[RequestView, ...]:
+    def requests(self, project: str, *, with_trials: bool = False) -> tuple[RequestView, ...]:
         """Return the requests of all researchers of a project, oldest first."""
-        return self._ask(RequestList, "GET", routes.REQUESTS_PATH.format(project=project)).requests
+        requests = self._ask(RequestList, "GET", routes.REQUESTS_PATH.format(project=project)).requests
+        return tuple(request for request in requests if with_trials or not request.trial_of)
 
     def next_view(self, project: str, seen: RequestView, seconds: float) -> RequestView:
         """Return a request's state once it has changed, or the time is over."""

@@ -50,8 +50,18 @@ class RequestWaiter:
 
     def completed(self, view: RequestView) -> RequestView:
         """Return a request once it has its results; raise `JobFailedError` if it fails."""
+        view = self.ended(view)
+        if view.failure:
+            raise JobFailedError(f"{self._subject} has failed: {view.failure.message}", reason=view.failure.reason)
+        return view
+
+    def ended(self, view: RequestView) -> RequestView:
+        """Return a request once it has its results or a failure."""
         self._subject = f"analysis {view.number} of {self._project}"
         self._way_on = f"it goes on, so call report({view.number}) later, or cancel({view.number})"
+        if view.trial_of:
+            self._subject = f"the trial of the list of {self._project}"
+            self._way_on = "no analysis was asked for, so repeat the call later"
         has_awaited_person = False
         try:
             while view.state in (RequestState.WAITING, RequestState.RUNNING):
@@ -65,8 +75,6 @@ class RequestWaiter:
         except KeyboardInterrupt:
             _log.warning("stopped waiting for %s; %s", self._subject, self._way_on)
             raise
-        if view.failure:
-            raise JobFailedError(f"{self._subject} has failed: {view.failure.message}", reason=view.failure.reason)
         return view
 
     def _next_view(self, seen: RequestView) -> RequestView:

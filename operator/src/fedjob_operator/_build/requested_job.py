@@ -97,7 +97,7 @@ def queued_job(queued: QueuedRequest, project: Project, federation: str) -> Fede
     if subject_of(job) != queued.request.subject:
         remedy = "install the version of fedjob that the hub has, and run it again"
         raise UnfitRequestError(f"the signature is for another job than this analysis gives at the hub; {remedy}")
-    name = f"{job.metadata.name[:MAX_STEM]}-{queued.number}"
+    name = queued.label if queued.request.trial else f"{job.metadata.name[:MAX_STEM]}-{queued.number}"
     metadata = job.metadata.model_copy(update={"name": name, "annotations": {REQUEST_ANNOTATION: queued.request.id}})
     return job.model_copy(update={"metadata": metadata})
 

@@ -137,6 +137,8 @@ class ProjectSample(Answer):
     incomplete: int | None
     missing: dict[str, int | None]
     """The incomplete rows by column. A row may count several times."""
+    few_gaps: int | None = 0
+    """The further rows that sites have left out, since few of their patients lack the same values of listed models."""
     withdrawn: int | None
     """The rows of patients who have withdrawn, and of those who are left out to hide that change."""
     is_exception: bool

@@ -16,7 +16,18 @@ from fedjob_protocol._federation.names import Label, Signature
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._federation.requests import Request, RequestId, SignedRequest
 from fedjob_protocol._privacy.secure_api import Identity
-from fedjob_protocol.wire import Answer, FreeForm, Identifier, Line, Lines, Message, Name, ShortText
+from fedjob_protocol.wire import (
+    Answer,
+    FreeForm,
+    Identifier,
+    Line,
+    Lines,
+    Message,
+    Name,
+    Sha256Digest,
+    ShortText,
+    is_absent,
+)
 
 MAX_REQUEST_BYTES: Final = 64 << 10
 MAX_REQUESTS_PER_MINUTE: Final = 60
@@ -110,7 +121,9 @@ class RequestView(Answer):
     tag: Name
     id: RequestId
     number: int
-    """Its position among the project's analyses, from 1."""
+    """Its position among the project's analyses, from 1. Trials count down from -1."""
+    trial_of: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
+    """For a trial: the digest of the project's revision."""
     researcher: Label
     received_at: AwareDatetime
     title: ShortText
@@ -135,13 +148,18 @@ class QueuedRequest(Answer):
     request: SignedRequest
     project: Label
     number: int
-    """Its position among the project's analyses, from 1."""
+    """Its position among the project's analyses, from 1. Trials count down from -1."""
     analysis: FreeForm
     """A `RequestedAnalysis`. The runner parses each one apart, so one that it cannot read blocks no other."""
     job: Identifier | None = None
     """The job that was announced for it. No other job can serve it."""
     is_trusted: bool = False
     """True if no site of its project asks a person about an unlisted analysis."""
+
+    @property
+    def label(self) -> str:
+        """The number as a part of names."""
+        return f"trial{self.number}" if self.request.trial else str(self.number)
 
 
 class RequestQueue(Answer):

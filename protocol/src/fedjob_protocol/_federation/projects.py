@@ -34,6 +34,10 @@ REFRESH_RULE: Final = (
     "and its report then says so; a refresh cannot be taken back"
 )
 """For the coordinator and the stewards of a project with masked sums."""
+FEW_GAPS: Final = 3
+"""Missing values are *few* in fewer than this times ``minCell`` of a site's patients. Each term takes some to hide."""
+FOR_COMPLETE: Final = "before the first analysis, amend complete with"
+"""Begins the advice of a refusal that only a change of the sample avoids."""
 
 
 class Proposal(Message):
@@ -53,6 +57,8 @@ class Proposal(Message):
     """The only columns that analyses can use."""
     complete: tuple[Name, ...] = Field(default=(), max_length=MAX_COLUMNS)
     """The sample has only the rows with a value in each of these columns."""
+    keep_incomplete: bool = Field(default=False, exclude_if=is_absent)
+    """Keep the few patients at a site who lack a value of a listed model. Such a model may then be refused."""
     subset: Annotated[Line, Field(min_length=1, max_length=2000)] | None = None
     """The sample has only the rows that meet this condition, such as `age >= 18`."""
     derived: dict[Name, Annotated[Line, Field(min_length=1, max_length=2000)]] = Field(
@@ -109,6 +115,24 @@ class Project(Proposal):
         """The columns, as far as they decide whether two analyses are the same."""
         columns = {name_key(column.name): column for column in self.declared}
         return Sample(columns, frozenset(map(name_key, self.complete)))
+
+    @property
+    def protected_models(self) -> tuple[tuple[str, ...], ...]:
+        """The columns that each listed model requires, if a new cohort leaves out the few patients who lack them.
+
+        With fewer sites than masks need, other jobs may follow on all rows, and would differ by just these patients.
+        """
+        if self.keep_incomplete or len(self.sites) < MIN_PARTIES:
+            return ()
+        keys = frozenset(map(name_key, self.columns))
+        models: set[tuple[str, ...]] = set()
+        for entry in self.analyses:
+            with suppress(ValueError):  # an invalid entry never runs
+                analysis = self.analysis_of(entry)
+                available = keys.difference(map(name_key, analysis.table.get("ignore", ())))
+                required = analysis.study.required(available) if analysis.study else ()
+                models.update(tuple(sorted(model & keys)) for model in required)
+        return tuple(sorted(models))
 
     def listed_as(self, asked: Analysis) -> str | None:
         """Return the name of the first entry that covers an analysis."""

@@ -8,7 +8,7 @@ from pydantic import AwareDatetime, Field
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.names import Label, Signature
 from fedjob_protocol._privacy.secure_api import digest_of
-from fedjob_protocol.wire import Answer, Line, Sha256Digest
+from fedjob_protocol.wire import Answer, Line, Sha256Digest, is_absent
 
 RequestId: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")]
 MAX_EXCEPTION: Final = 500
@@ -28,12 +28,15 @@ class Request(Answer):
     """The `request_subject` of the job."""
     exception: Annotated[Line, Field(min_length=1, max_length=MAX_EXCEPTION)] | None = None
     """The reason for asking each site's steward to allow small groups in this one analysis."""
+    trial: RequestId | None = Field(default=None, exclude_if=is_absent)
+    """Set if the sites only judge a listed analysis, after the earlier ones with this id, and run none of them."""
 
     @property
     def statement(self) -> str:
         """The digest that the researcher signs."""
         seconds = int(self.signed_at.timestamp())
-        return digest_of("request", self.id, self.project, self.researcher, seconds, self.subject, self.exception)
+        signed = (self.id, self.project, self.researcher, seconds, self.subject, self.exception)
+        return digest_of("trial", *signed, self.trial) if self.trial else digest_of("request", *signed)
 
 
 class SignedRequest(Request):

@@ -39,6 +39,10 @@ class ListedStudy(ABC):
         """Return the keys of an entry that lists it."""
 
     @abstractmethod
+    def for_sites(self) -> dict[str, Any]:
+        """Return the parameters as a job gives them to a site."""
+
+    @abstractmethod
     def covers(self, asked: "ListedStudy", sample: Sample) -> bool:
         """Return whether another study sends nothing that this one would not."""
 
@@ -49,6 +53,10 @@ class ListedStudy(ABC):
     @abstractmethod
     def inputs(self, available: Collection[str]) -> tuple[set[str], set[str]]:
         """Return the keys of the columns that its survey describes, and of those that it reads as categories."""
+
+    @abstractmethod
+    def required(self, available: Collection[str]) -> list[frozenset[str]]:
+        """Return for each model the keys of the columns in which a missing value leaves out the row."""
 
     @abstractmethod
     def with_site_estimates(self) -> "ListedStudy":

@@ -10,7 +10,7 @@ from pydantic import Field
 
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._tables.clearance import Clearance
-from fedjob_protocol.wire import Answer, Message, Sha256Digest, ShortText
+from fedjob_protocol.wire import Answer, Message, Sha256Digest, ShortText, is_absent
 
 COUNTINGS: Final = tuple(purpose for purpose in Purpose if purpose.startswith("Counts"))
 """The secure sums of a screening, in order. Each needs a purpose of its own, since a party reveals one sum for each."""
@@ -77,6 +77,8 @@ class ScreeningStep(Answer):
     """The number of integers in the next secure sum."""
     refusal: ShortText | None = None
     """The cause and a way on, for the researcher. It names neither a count nor a site."""
+    passes_trial: bool = Field(default=False, exclude_if=is_absent)
+    """True if the sites would accept the analysis, but were only asked for that verdict."""
     clearance: Clearance | None = None
     digest: Sha256Digest | None = None
     """The digest of the transcript and of the new ledger, which all sites sign in the survey."""

@@ -172,6 +172,8 @@ class SampleCounts(Answer):
     incomplete: Count = 0
     missing: dict[Key, Count] = Field(default={}, max_length=MAX_COLUMNS)
     """For each column that the project requires: the incomplete rows that lack it."""
+    few_gaps: Count = Field(default=0, exclude_if=lambda rows: not rows)
+    """The further rows that are left out since few of the site's patients lack the same values of listed models."""
     withdrawn: Count = 0
     """The rows of patients who have withdrawn, and of those who are left out to hide that change."""
     is_exception: bool = False

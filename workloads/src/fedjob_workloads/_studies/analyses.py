@@ -15,6 +15,7 @@ from fedjob_protocol._federation.workload import ListedStudy, Sample, WorkloadAn
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_workloads._studies.schemas.families import ORDINAL
 from fedjob_workloads._studies.schemas.groups import named_groups
+from fedjob_workloads._studies.schemas.needed import needed_columns
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.plan import as_in_manifest
 from fedjob_workloads._studies.schemas.selection import Selection
@@ -39,6 +40,10 @@ class ComparedStudy(ListedStudy):
         return dict(_as_text(self.parameters.for_sites()))
 
     @override
+    def for_sites(self) -> dict[str, Any]:
+        return dict(self.parameters.for_sites())
+
+    @override
     def covers(self, asked: ListedStudy, sample: Sample) -> bool:
         return isinstance(asked, ComparedStudy) and _covers_study(self.parameters, asked.parameters, sample)
 
@@ -51,6 +56,10 @@ class ComparedStudy(ListedStudy):
         models = self.parameters.selections(available).values()
         surveyed = {key for model in models for key in model.surveyed}
         return surveyed, {key for model in models for key in _factors(model)}
+
+    @override
+    def required(self, available: Collection[str]) -> list[frozenset[str]]:
+        return [frozenset(needed_columns(model)) for model in self.parameters.selections(available).values()]
 
     @override
     def with_site_estimates(self) -> ListedStudy:

@@ -35,6 +35,13 @@ class TableCohorts(WorkloadCohorts):
         return conditions(folder, policy, data, project, approved)
 
     @override
+    def trial(self, folder: AgentFolder, policy: SitePolicy, project: Project) -> list[str]:
+        prepare_environment(os.environ)
+        from fedjob_workloads._tables.project.local_trial import local_trial  # noqa: PLC0415 - imports NumPy
+
+        return list(local_trial(folder, policy, project))
+
+    @override
     def exception_facts(self, policy: SitePolicy, mandate: Mandate) -> list[str]:
         prepare_environment(os.environ)
         from fedjob_workloads._tables.project.exception_facts import exception_facts  # noqa: PLC0415 - imports NumPy

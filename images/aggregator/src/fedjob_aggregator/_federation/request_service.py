@@ -210,7 +210,8 @@ class RequestService:
         now = self._state.timing.wall_clock()
         if project.has_ended(now):
             raise Refusal(ErrorCode.FORBIDDEN, f"the project {project.name} has ended; its earlier reports remain")
-        number = max((request.number for request in self._store.requests_of(project.name)), default=0) + 1
+        numbers = [0, *(request.number for request in self._store.requests_of(project.name))]
+        number = min(numbers) - 1 if signed.trial else max(numbers) + 1
         return HubRequest(
             signed=signed, project=project.name, number=number, received_at=now, title=title[:MAX_MESSAGE]
         )
@@ -232,6 +233,7 @@ class RequestService:
             tag=UNTAGGED,
             id=request.signed.id,
             number=request.number,
+            trial_of=request.signed.project if request.signed.trial else None,
             researcher=request.signed.researcher,
             received_at=request.received_at,
             title=request.title,

@@ -161,7 +161,7 @@ def waits_for(
 
 def _why_not_started(request: HubRequest, open_requests: Iterable[HubRequest]) -> str:
     for other in open_requests:
-        is_earlier = other.project == request.project and other.number < request.number
+        is_earlier = other.project == request.project and 0 < other.number < request.number
         if is_earlier and other.job and not other.signed.exception:
             return f"{other.signed.researcher}: analysis {other.number} comes first"
     return "coordinator: the job has not started yet"

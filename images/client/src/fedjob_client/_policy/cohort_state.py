@@ -38,7 +38,9 @@ class CohortFlow(Answer):
     eligible: int
     """The rows in the project's ``subset``."""
     complete: int
-    """The eligible rows that have all columns of the project's ``complete``."""
+    """The eligible rows that have all columns of the project's ``complete``, and none of the cohort's gaps."""
+    few_gaps: int = 0
+    """The rows that are left out only for one of those gaps."""
     missing: dict[str, int]
     """For each of those columns: the eligible rows that lack it."""
     left_out: int = 0
@@ -55,6 +57,13 @@ class CohortDefinition(Answer):
     epoch: int
 
 
+class Gap(Answer):
+    """The rows with a value in all columns of `has`, but not in all of `lacks`."""
+
+    has: tuple[str, ...]
+    lacks: tuple[str, ...]
+
+
 class CohortState(Answer):
     """All that a site knows of a cohort without reading its rows."""
 
@@ -67,6 +76,10 @@ class CohortState(Answer):
     flow: CohortFlow
     missing: dict[str, int]
     """By column: the rounded percentage of eligible patients who lack it."""
+    gaps: tuple[Gap, ...] = ()
+    """The missing values for which this site leaves patients out. They are fixed once a sum has left."""
+    models: tuple[tuple[str, ...], ...] = ()
+    """The project's `protected_models` when the gaps were chosen."""
     paused: str | None = None
     """Why no analysis may run until a person approves the project again."""
 

@@ -40,6 +40,8 @@ class ProjectMandate(Message):
     """The only version of the cohort on which the job may run."""
     is_exception: bool = False
     """True if a person has allowed small groups and similar rows for this one job."""
+    trial: str | None = Field(default=None, exclude_if=is_absent)
+    """The id of a trial, if the job is only screened, and on that trial's copy of the history."""
 
 
 class Mandate(Message):

@@ -81,6 +81,15 @@ class ProjectHistory:
                 return HistoryRecord()
             return HistoryRecord.model_validate_json(retry_while_busy(self._file.read_bytes))
 
+    def copy_for(self, trial: str) -> "ProjectHistory":
+        """Return the history of a trial, which begins as a copy of this one."""
+        copy = ProjectHistory(self._file.parent / "trials" / trial)
+        with stored_safely():
+            copy._file.parent.mkdir(parents=True, exist_ok=True)
+            if not copy._file.exists():
+                write_durably(copy._file, [self.read().model_dump_json(by_alias=True).encode()])
+        return copy
+
     def ledgers(self) -> list[str]:
         """Return the committed ledger and the pending one, as far as they exist. The last one has the most columns."""
         record = self.read()

@@ -38,6 +38,7 @@ _ABOUT_THE_ANALYSIS: Final = frozenset(
         Reason.SITE_REMOVED,
         Reason.STRATEGY_FAILED,
         Reason.TABLE_MISMATCH,
+        Reason.TRIAL_PASSED,
     }
 )
 """The failures that a researcher can act on. The messages of others describe the coordinator's machine or cluster."""

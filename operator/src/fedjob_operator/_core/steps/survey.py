@@ -183,6 +183,8 @@ def _screen(context: Context, current: CurrentRound, intent: SurveyStatus) -> St
             return answer
         if answer.refusal:
             return failed(context, context.status, Reason.REFUSED_BY_PROJECT, answer.refusal)
+        if answer.passes_trial:
+            return failed(context, context.status, Reason.TRIAL_PASSED, "the sites would accept the analysis")
         if answer.digest:
             return Question(transcript=answer.digest)
         if answer.terms and transcript.terms is None:

@@ -159,7 +159,7 @@ def _stages(report: Paper, flow: RowFlow) -> Iterator[tuple[str, list[str]]]:
         left_out = [flow.incomplete, flow.outside_subset]
     stage = f"Rows in the files: {total(flow.analysed, *left_out)}"
     if project := report.project:
-        before = (project.outside_subset, project.incomplete, project.withdrawn)
+        before = (project.outside_subset, project.incomplete, project.few_gaps, project.withdrawn)
         if loss := list(_outside_sample(project, report.min_cell, report.words)):
             yield f"Rows at the sites: {total(flow.analysed, *left_out, *before)}", loss
         stage = f"Sample of the project: {total(flow.analysed, *left_out)}"
@@ -186,6 +186,8 @@ def _outside_sample(project: ProjectSample, min_count: int, labels: Labels) -> I
         yield f"Without a required value: {_total(min_count, project.incomplete)}"
         if project.missing:
             yield f"({'; '.join(_by_variable(project.missing, labels))})"
+    if project.few_gaps != 0:
+        yield f"With rare gaps in planned models: {_total(min_count, project.few_gaps)}"
     if project.withdrawn != 0:
         yield f"Withdrawn, or left out to hide that: {_total(min_count, project.withdrawn)}"
 

@@ -59,7 +59,7 @@ def _anew(old: Cohort | None, order: FreezeOrder, forgotten: Sequence[PatientKey
     if old and old.state.definition.data == order.project.data:
         _check_none_returns(old, source, forgotten)
     keys = definition_of(order.project).columns
-    return selected(*candidate_of(source, order, keys, ~source.rows_of(forgotten), min_cell))
+    return selected(*candidate_of(source, order, keys, ~source.rows_of(forgotten), min_cell, None))
 
 
 def _after_sums(
@@ -74,7 +74,7 @@ def _after_sums(
 
     source = SourceTable(order.source, old)
     keys = definition.columns.union(old.table.columns)  # later analyses are compared with those of dropped columns
-    new = candidate_of(source, order, keys, np.ones(source.whole.rows, dtype=bool), min_cell)
+    new = candidate_of(source, order, keys, np.ones(source.whole.rows, dtype=bool), min_cell, old.state.gaps)
     places = _places_in_source(old, new.cohort, source)
     if is_refresh:
         return _refreshed(old, new, places, source, forgotten=forgotten, sums=sums, min_cell=min_cell)

@@ -1,7 +1,8 @@
 """Select a project's sample from the site's table, and count the rows that each step leaves out.
 
 Of the offered rows, those in the project's ``subset`` are *eligible*. Those of them with a value in each column of
-``complete`` are the sample. Its order follows from the values, so results do not depend on the order of the source.
+``complete`` are the sample, apart from those that `few_gaps` leaves out. Its order follows from the values, so results
+do not depend on the order of the source.
 """
 
 import json
@@ -14,20 +15,23 @@ from typing import NamedTuple
 
 import numpy as np
 
+from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.hashing import keys_of
-from fedjob_client._policy.cohort_state import CohortFlow, CohortState, definition_of
+from fedjob_client._policy.cohort_state import CohortFlow, CohortState, Gap, definition_of
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._numerics.patients import count_patients
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import UNUSABLE, Kind
 from fedjob_workloads._tables.cohort.analyses import rows_in_subset
+from fedjob_workloads._tables.cohort.few_gaps import few_gaps, rows_with
 from fedjob_workloads._tables.cohort.missing_shares import rounded_share
 from fedjob_workloads._tables.cohort.orders import FreezeOrder
 from fedjob_workloads._tables.cohort.source import SourceTable
 from fedjob_workloads._tables.reading.frozen import Cohort
 from fedjob_workloads._tables.reading.table import Table, gaps
 from fedjob_workloads._tables.strict import studies
+from fedjob_workloads._tables.strict.history import RowHistory
 from fedjob_workloads._tables.strict.row_sets import _mixed, recognising_columns
 from fedjob_workloads._tables.strict.whole_file import WholeFile
 
@@ -40,9 +44,18 @@ class Candidate(NamedTuple):
 
 
 def candidate_of(
-    source: SourceTable, order: FreezeOrder, keys: frozenset[str], is_offered: Array, min_cell: int
+    source: SourceTable,
+    order: FreezeOrder,
+    keys: frozenset[str],
+    is_offered: Array,
+    min_cell: int,
+    own_gaps: tuple[Gap, ...] | None,
 ) -> Candidate:
-    """Read the columns with these keys, and find the sample among the offered rows; raise `ClientError`."""
+    """Read the columns with these keys, and find the sample among the offered rows; raise `ClientError`.
+
+    Patients who have been analysed keep their gaps, since a difference of two samples would show the few between.
+    ``own_gaps`` are given if this project has analysed them.
+    """
     project = order.project
     definition = definition_of(project)
     if outside := definition.complete - definition.columns:
@@ -53,11 +66,22 @@ def candidate_of(
     is_in_sample = is_eligible.copy()
     for key in definition.complete:
         is_in_sample &= ~lacks[key]
+    limits = Disclosure(min_cell=min_cell)
+    history = RowHistory(folder=order.state_dir, job="", offer=source.offer, limits=limits, is_trial=True)
+    chosen = history.earlier_gaps(source.whole, is_in_sample, keys) if own_gaps is None else own_gaps
+    if chosen is None:
+        chosen = few_gaps(project.protected_models, lacks, is_in_sample, table.patients, min_cell)
+    if others := frozenset(key for gap in chosen for key in (*gap.has, *gap.lacks)) - definition.columns:
+        other_table = source.table(others)
+        lacks |= {key: _gaps(other_table, key) for key in others}
+    has_gap = is_in_sample & rows_with(chosen, lacks)
+    is_in_sample &= ~has_gap
     flow = CohortFlow(
         subset=project.subset,
         offered=int(is_offered.sum()),
         eligible=int(is_eligible.sum()),
         complete=int(is_in_sample.sum()),
+        few_gaps=int(has_gap.sum()),
         missing={key: int(lacks[key].sum()) for key in sorted(definition.complete)},
     )
 
@@ -82,7 +106,7 @@ def candidate_of(
         cells={key: codes for key, codes in whole.cells.items() if key_in_job[key] in keys},
         mixed={tuple(columns): _mixed(whole, columns) for columns in column_lists},
     )
-    return Candidate(cohort, is_in_sample)
+    return Candidate(with_state(cohort, gaps=chosen, models=project.protected_models), is_in_sample)
 
 
 def selected(cohort: Cohort, flags: Array) -> Cohort:

@@ -10,6 +10,7 @@ from fedjob_client._policy.cohort_state import CohortState, definition_of
 from fedjob_client._policy.job_data import site_offer_terms
 from fedjob_client._policy.offers import CSV, declared_format
 from fedjob_client._policy.policy import SitePolicy, query_of
+from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._tables.summary import MIN_CELL, TABLE
 from fedjob_protocol.wire import Message
@@ -36,7 +37,8 @@ class FreezeOrder(Message):
 
     def is_met_by(self, state: CohortState) -> bool:
         """Return whether a cohort needs no change."""
-        return state.definition == definition_of(self.project) and state.rules == self.rules
+        has_its_gaps = state.models == self.project.protected_models or ProjectHistory(self.folder).has_sent_sums()
+        return has_its_gaps and state.definition == definition_of(self.project) and state.rules == self.rules
 
 
 class ForgetOrder(Message):

@@ -33,6 +33,7 @@ def project_sample(results: JobResults, min_count: int) -> ProjectSample | None:
         outside_subset=shown(sum(sample.outside_subset for sample in samples)),
         incomplete=shown(incomplete),
         missing=shown_causes(missing, incomplete, min_count),
+        few_gaps=shown(sum(sample.few_gaps for sample in samples)),
         withdrawn=shown(sum(sample.withdrawn for sample in samples)),
         is_exception=(results.clearance or samples[0]).is_exception,
     )
@@ -42,6 +43,11 @@ def project_notes(results: JobResults, project: ProjectSample | None) -> Iterato
     """Say why this report may differ from the project's others."""
     if project is None:
         return
+    if project.few_gaps != 0:
+        yield (
+            "sites have left out the few patients who lack a value of some listed model, also where this model does "
+            "not need it; the estimates can differ from those of all patients"
+        )
     if project.withdrawn != 0:
         yield (
             "patients have withdrawn from the project, and sites may have left out many more to hide the change; "
@@ -80,6 +86,11 @@ def project_methods(project: ProjectSample | None, min_count: int) -> Iterator[s
         yield f"That sample required {project.subset}, which excluded {observations(project.outside_subset)}."
     if project.complete:
         yield f"It required values of {', '.join(project.complete)}, which excluded {observations(project.incomplete)}."
+    if project.few_gaps != 0:
+        yield (
+            "Where only a few patients of a site lacked values that one of the project's planned models required, "
+            f"they were left out of all its analyses to protect them. This excluded {observations(project.few_gaps)}."
+        )
     if project.withdrawn != 0:
         yield (
             f"After withdrawals of consent, the sites removed {observations(project.withdrawn)}, "

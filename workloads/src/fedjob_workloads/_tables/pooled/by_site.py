@@ -5,6 +5,7 @@ columns of the project selects only a few of its patients. The columns then move
 columns are judged again behind them, since a pooled total minus two sites' known parts is the third site's.
 """
 
+from bisect import bisect
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -97,7 +98,13 @@ def judge_by_site(ledger: Ledger, submission: Submission, rows: CohortRows, term
     flags = yield from add_up(_objections(ledger, submission, rows, terms))
     for position, fit in enumerate(submission.fits):
         if flags["objects", position]:
-            cause = refusals.LOCAL_RULES if terms.is_exception else refusals.by_site(fit.by_site_advice)
+            cause = refusals.LOCAL_RULES
+            if not terms.is_exception:
+                # After a pooled count, that has named the term.
+                figure = (
+                    None if submission.is_pooled else (yield from _small(ledger, submission, position, rows, terms))
+                )
+                cause = refusals.by_site(fit.by_site_advice, figure)
             raise RuleError(refusals.in_model(fit.name, cause))
 
     required = columns_of(submission.all_required)
@@ -118,6 +125,18 @@ def judge_by_site(ledger: Ledger, submission: Submission, rows: CohortRows, term
     return (
         yield from PooledCount(ledger, _remainder(submission, ledger, flags), rows, terms, if_earlier_fail).verdict()
     )
+
+
+def _small(ledger: Ledger, submission: Submission, fit: int, rows: CohortRows, terms: Terms) -> Dialogue[Figure | None]:
+    """Return a fit's first figure that fails at some site. That site flags all later ones, so they tell nothing."""
+    before = columns_of(figure for each in submission.fits[:fit] for figure in each.required)
+    figures = submission.fits[fit].required
+    earlier = [*ledger.by_site, *ledger.waived, *ledger.waived_by_site]
+    test = SiteTest(rows, [*earlier, *before, *columns_of(figures)], terms.min_cell)
+    places = range(len(figures))
+    first = bisect(places, False, key=lambda at: not test.can_extend(ledger, [*before, *columns_of(figures[: at + 1])]))
+    sites = yield from add_up({at: at >= first for at in places})
+    return next((figures[at] for at in places if sites[at]), None)
 
 
 def _joined(fits: Sequence[Submission]) -> Submission:

@@ -30,8 +30,7 @@ def judge(ledger: Ledger, analysis: Analysis, rows: CohortRows, terms: Terms) ->
     if 0 < ledger.min_cell < terms.min_cell:
         terms = replace(terms, has_changed=True)
     try:
-        sample = rows if analysis.earlier_rows is None else analysis.earlier_rows
-        current = yield from _up_to_date(ledger.in_epoch(rows.epoch), rows, sample, terms)
+        current = yield from _up_to_date(ledger.in_epoch(rows.epoch), analysis, rows, terms)
         submission = _submission(current, analysis)
         if len(submission.required) == 1:  # only the cohort
             current = current.with_fields(has_unlisted_sums=True)
@@ -40,10 +39,13 @@ def judge(ledger: Ledger, analysis: Analysis, rows: CohortRows, terms: Terms) ->
         return Verdict(ledger=ledger, refusal=str(error), is_paused=str(error) == refusals.PAUSED)
 
 
-def _up_to_date(ledger: Ledger, rows: CohortRows, sample: CohortRows, terms: Terms) -> Dialogue[Ledger]:
-    """Ask about the whole cohort, if it is new or has changed. The analysis takes its rows from ``sample``."""
+def _up_to_date(ledger: Ledger, analysis: Analysis, rows: CohortRows, terms: Terms) -> Dialogue[Ledger]:
+    """Ask about the whole cohort if it is new or has changed, and about the columns that no model has needed yet."""
+    sample = rows if analysis.earlier_rows is None else analysis.earlier_rows
+    new_keys = [key for key in analysis.needed if key not in ledger.has_gaps]
     has_many_values = sample.has_many_values(known=ledger.is_two_valued)
     own_flags: Counts = {("many values", key): flag for key, flag in has_many_values.items()}
+    own_flags |= {("gaps", key): sample.has_gaps(key) for key in new_keys}
     if terms.has_changed and ledger.by_site:
         own_flags["small group"] = not SiteTest(rows, ledger.by_site, terms.min_cell).passes(ledger.by_site)
     sites = yield from add_up(own_flags)
@@ -55,7 +57,8 @@ def _up_to_date(ledger: Ledger, rows: CohortRows, sample: CohortRows, terms: Ter
         ledger = ledger.with_fields(by_site=(), pooled=ledger.columns, waived_by_site=waived)
     # If only one site has further values, that site still sees two groups in the others' totals.
     is_two_valued = {key: sites["many values", key] <= 1 for key in has_many_values}
-    return ledger.with_fields(is_two_valued=ledger.is_two_valued | is_two_valued)
+    has_gaps = {key: sites["gaps", key] > 0 for key in new_keys}
+    return ledger.with_fields(is_two_valued=ledger.is_two_valued | is_two_valued, has_gaps=ledger.has_gaps | has_gaps)
 
 
 def _submission(ledger: Ledger, analysis: Analysis) -> Submission:

@@ -78,6 +78,10 @@ class Ledger(Message):
     """The columns that are 0 in all rows of all sites."""
     is_two_valued: dict[str, bool] = {}  # noqa: RUF012 - pydantic copies it
     """By key, for the table's columns without declared levels: whether one divides the patients into two groups."""
+    has_gaps: dict[str, bool] = {}  # noqa: RUF012
+    """By key, for the columns that models have needed: whether any site lacks a value. Only advice depends on it."""
+    is_tentative: bool = False
+    """True in a trial before the project's first analysis."""
     settled: tuple[str, ...] = ()
     """The `fingerprint` of each question that was decided on the present rows. It only saves asking again."""
     has_unlisted_sums: bool = False
@@ -107,7 +111,7 @@ class Ledger(Message):
         def restricted(columns: Iterable[Column]) -> tuple[Column, ...]:
             return tuple(until(column, self.epoch if is_refreshed else None) for column in columns)
 
-        ledger = self.with_fields(is_two_valued={}, settled=()) if is_refreshed else self
+        ledger = self.with_fields(is_two_valued={}, has_gaps={}, settled=()) if is_refreshed else self
         return ledger.with_fields(
             by_site=restricted(self.by_site),
             pooled=restricted(self.pooled),

@@ -37,13 +37,13 @@ def judge_without_refresh(
     """Judge an analysis of some of the ``rows``, as `judge` does."""
     current = ledger.in_epoch(rows.epoch)
     # A column may have two values in the earlier rows, and more in all.
-    verdict = yield from judge(current.with_fields(is_two_valued={}), analysis, rows, terms)
+    verdict = yield from judge(current.with_fields(is_two_valued={}, has_gaps={}), analysis, rows, terms)
     if verdict.refusal:
         is_about_counts = verdict.refusal.startswith("statistics.")
         return replace(verdict, ledger=ledger, refusal=verdict.refusal + refusals.WITH_REFRESH * is_about_counts)
     return replace(
         verdict,
-        ledger=verdict.ledger.with_fields(is_two_valued=current.is_two_valued),
+        ledger=verdict.ledger.with_fields(is_two_valued=current.is_two_valued, has_gaps=current.has_gaps),
         last_epoch=analysis.epoch,
     )
 
@@ -54,6 +54,7 @@ class EarlierAnalysis(Analysis):
     def __init__(self, analysis: Analysis, earlier_rows: CohortRows) -> None:
         self._analysis = analysis
         self.further_models = analysis.further_models
+        self.needed = analysis.needed
         self.earlier_rows = earlier_rows
         self.epoch = earlier_rows.epoch
 

@@ -9,6 +9,7 @@ from fedjob_workloads._tables.pooled.submission import Figure
 
 MAX_ADVICE: Final = 480
 """With this, the longest refusal still fits into a job's message."""
+FEWER_GROUPS: Final = "merge levels, use fewer terms"
 _EXCEPTION: Final = 'or ask the stewards for an exception, with exception="your reason"'
 
 PAUSED: Final = (
@@ -105,7 +106,12 @@ def not_measured(outcome: Figure) -> str:
     return f"project: {outcome.name} has only the values 0 and 1 in the analysed rows; {outcome.advice}"
 
 
-def by_site(advice: str) -> str:
-    """Refuse an analysis that each site has to accept alone."""
+def by_site(advice: str, figure: Figure | None = None) -> str:
+    """Refuse an analysis that each site has to accept alone, with the figure that fails if that is known."""
+    if figure:
+        ways = ", ".join(filter(None, [figure.advice, advice.removesuffix(FEWER_GROUPS).rstrip(", ")]))
+        advice = f"{figure.name} could set apart a few patients at some site; {ways}"
+    else:
+        advice += ", ask the stewards whether their logs name a rule"
     problem = "this analysis has to pass the rules of each site alone, also with the project's earlier analyses"
     return f"statistics.minCell: {problem}, and does not; {advice}, {_EXCEPTION}"

@@ -61,6 +61,10 @@ class CohortRows(ColumnSource):
         """Say by key whether a column has over two values here, unless it is ``known`` or its levels are declared."""
 
     @abstractmethod
+    def has_gaps(self, key: str) -> bool:
+        """Return whether some row lacks a value in a column."""
+
+    @abstractmethod
     def plain_columns(self) -> Sequence[Column]:
         """Return the numbers, levels and known rows of each column of the table."""
 
@@ -162,6 +166,8 @@ class Analysis:
 
     further_models: tuple[str, ...] = ()
     """The names of its models, apart from the main one."""
+    needed: tuple[str, ...] = ()
+    """The keys of the columns in which a missing value leaves a row out of some model."""
     earlier_rows: CohortRows | None = None
     """Set if it takes only the rows that the cohort had in an earlier epoch."""
 

@@ -5,5 +5,6 @@ verdict, and keeps their results across a crash. `replay` runs the project's rul
 applies alone. The rules themselves are in `fedjob_workloads._tables.pooled`, and the record that all analyses of a
 project share is in `fedjob_client._policy.project_history`.
 
-`conditions` and `exception_facts` tell the steward what an analysis would show, before it is approved.
+Before an approval, `conditions` and `exception_facts` tell the steward what an analysis would show, and `local_trial`
+whether the listed ones would pass.
 """

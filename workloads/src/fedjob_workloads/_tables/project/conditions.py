@@ -71,7 +71,8 @@ def _jobs(store: JobStore, data: str, project: str | None) -> Iterator[NamedAnal
     for record in reversed(records):
         notice = record.notice
         is_waiting = record.is_open and record.rejection is None and record.approval is None
-        if record.project != project or not (is_waiting or record.approvals or record.start):
+        is_trial = notice.request is not None and notice.request.trial is not None
+        if record.project != project or is_trial or not (is_waiting or record.approvals or record.start):
             continue
         for digest in dict.fromkeys([notice.analysis, *record.earlier_runs]):
             with suppress(RefusedError, ValueError):

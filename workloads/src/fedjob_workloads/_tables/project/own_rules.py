@@ -13,6 +13,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._policy.cohort_state import read_state
 from fedjob_client._policy.mandate import ProjectMandate
 from fedjob_client.errors import ClientError, RefusedError
 from fedjob_protocol._privacy.secure_api import digest_of
@@ -24,6 +25,7 @@ from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.trainer import TableTrainer
 from fedjob_workloads._tables.strict.history import (
     EarlierJobError,
+    OtherGapsError,
     OverlapError,
     ProjectUse,
     RowHistory,
@@ -46,6 +48,10 @@ _SIMILAR: Final = (
     "patients, whom a subtraction would show; choose other rows, ask for an exception, or ask the sites to list this "
     "project in statistics.allowOverlapWith"
 )
+_OTHER_GAPS: Final = (
+    "at some site, another job has summed this project's patients since its approval, with other rules for missing "
+    "values, and a subtraction would show the few between them; propose the project again under a new name"
+)
 _HELD_OUT: Final = (
     "at some site, so few patients are held out that a subtraction would show them; hold out more rows, or none"
 )
@@ -62,7 +68,7 @@ class OtherJobs(Answer):
     @property
     def flags(self) -> dict[str, bool]:
         """Each possible objection, and whether this site raises it."""
-        return {text: text == self.objection for text in (_OVERLAP, _EARLIER_JOB, _SIMILAR, _HELD_OUT)}
+        return {text: text == self.objection for text in (_OVERLAP, _EARLIER_JOB, _SIMILAR, _OTHER_GAPS, _HELD_OUT)}
 
 
 class OwnRules:
@@ -81,6 +87,11 @@ class OwnRules:
         if not isinstance(table, TableTrainer):
             raise RefusedError("project: its analyses need a table; offer the file as one in the site's policy")
         return table
+
+    @property
+    def objections(self) -> list[str]:
+        """The refusals of the policy's rules so far."""
+        return [str(outcome) for outcome in self._opened.values() if isinstance(outcome, ClientError)]
 
     def allow(self, clearance: Clearance, model: str, further_models: Sequence[str]) -> bool:
         """Return whether the policy's rules accept the rows of one of the job's models, beside the main one."""
@@ -107,6 +118,8 @@ class OwnRules:
             return OtherJobs(is_exposed=True, objection=_OVERLAP)
         except EarlierJobError:
             return OtherJobs(is_exposed=True, objection=_EARLIER_JOB)
+        except OtherGapsError:
+            return OtherJobs(is_exposed=True, objection=_OTHER_GAPS)
         except SimilarRowsError:
             return OtherJobs(is_exposed=True, objection=_SIMILAR)
         whole_cohort = RowSet(ANALYSED, np.arange(file.rows))
@@ -139,10 +152,12 @@ class OwnRules:
         if source.clearance and source.clearance.is_exception:
             limits = limits.model_copy(update={"allow_similar_rows": True})
         document = self._project.document
+        state = read_state(self._project.folder)
         use = ProjectUse(
             key=digest_of("project of", document.hub, document.name),
             name=document.name,
             columns=tuple(sorted(map(name_key, document.columns))),
+            gaps=state.gaps if state else (),
             gives_cover=gives_cover,
             is_in_ledger=source.site.design.has_formula,
         )

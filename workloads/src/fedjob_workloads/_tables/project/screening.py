@@ -1,7 +1,8 @@
 """Answer the screening of one analysis.
 
 The site first tells its terms. The hub returns the strictest of all sites, and then the totals of each secure sum;
-together they are the *transcript*. From it, every site derives the same verdict, and the same next ledger.
+together they are the *transcript*. From it, every site derives the same verdict, and the same next ledger. A
+*trial* ends with that verdict, and writes only to its own copy of the project's history.
 
 After a crash, the hub asks everything again, and a sum must get the same input as before. Other jobs may have changed
 the site's histories by then. So all that the answers depend on is in a file of the job before it is first used.
@@ -64,8 +65,15 @@ class SiteScreening:
         self._analysis_digest = mandate.analysis.digest
         self._file = mandate.folder / f"screening-{self._job[-32:]}.json"
         self._history = ProjectHistory(mandate.project.folder)
+        if mandate.project.trial:
+            self._history = self._history.copy_for(mandate.project.trial)
         self._own_rules = OwnRules(mandate.project, state_dir, loaded)
         self._replay: Replay | None = None
+
+    @property
+    def own_objections(self) -> list[str]:
+        """Why the site's own rules have objected so far. Only its people may read that."""
+        return self._own_rules.objections
 
     def next_step(self, transcript: Transcript) -> ScreeningStep:
         """Return the site's terms for an empty transcript, and otherwise what follows from the totals."""
@@ -155,6 +163,8 @@ class SiteScreening:
         base = self._base(terms)
         with stored_safely():
             ledger = Ledger.model_validate_json(base.ledger) if base.ledger else Ledger()
+        if self._project.trial and not base.ledger:
+            ledger = ledger.with_fields(is_tentative=True)
         epoch = None if terms.is_exception else epoch_to_fall_back_on(ledger, self._analysis, self._rows.epoch)
         if self._begun.terms is None:
             without_refresh = OtherJobs() if epoch is None else self._compared(terms, epoch)
@@ -226,6 +236,10 @@ class SiteScreening:
             cohort=self._cohort_mark,
             is_exposed=self._other_jobs(verdict.last_epoch).is_exposed,
         )
+        if self._project.trial:  # without an acceptance, the table stays closed
+            self._history.prepare(self._job, base, entry)
+            self._history.commit(self._job)
+            return ScreeningStep(passes_trial=True)
         acceptance = ScreeningStep(clearance=clearance, digest=digest_of("verdict", transcript, entry.digest))
         if record.acceptance is None:
             self._history.prepare(self._job, base, entry)

@@ -34,9 +34,11 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 import numpy as np
+from pydantic import Field
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer
+from fedjob_client._policy.cohort_state import Gap
 from fedjob_client._policy.pending_rows import PendingRows
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
@@ -110,6 +112,10 @@ class EarlierJobError(RefusedError):
     """A project shares patients and columns with an ordinary job that has come first."""
 
 
+class OtherGapsError(RefusedError):
+    """A project's cohort has other gaps than the jobs that have summed its patients since it was frozen."""
+
+
 class ProjectUse(Answer):
     """How an analysis of a project uses its rows."""
 
@@ -118,6 +124,8 @@ class ProjectUse(Answer):
     name: str
     columns: tuple[str, ...]
     """The keys of all columns of the project."""
+    gaps: tuple[Gap, ...] = Field(default=(), exclude_if=lambda gaps: not gaps)
+    """The missing values for which its cohort leaves patients out."""
     gives_cover: bool = False
     is_in_ledger: bool = True
     """False if the project's rules do not know its rows. They are then compared here with its other analyses."""
@@ -201,6 +209,13 @@ class RowHistory:
             _log.info("the job %s has summed these rows, so they hide no patient of another site", exposing[0].job)
         return bool(exposing)
 
+    def earlier_gaps(self, file: WholeFile, rows: Array, columns: Collection[str]) -> tuple[Gap, ...] | None:
+        """Return the gaps that earlier sums over these rows and columns have left out; ``None`` without any sum."""
+        if not (self.folder / FILE).exists():
+            return None
+        with self._transaction() as database:
+            return _gaps_of(_earlier_uses(database, with_jobs=True), self._present(database, file), rows, columns)
+
     def _enter(self, database: sqlite3.Connection, file: WholeFile, study: OwnStudy) -> None:
         """Judge a study by the ledger of its data set. One that the policy exempts is entered all the same."""
         content = np.sort(_hasher(database, file)(sorted(file.cells)))
@@ -242,6 +257,9 @@ class RowHistory:
             if user.project:
                 raise OverlapError(_OVERLAP)
             raise EarlierJobError("project: another job has summed its patients and columns; ask the site's steward")
+        # Whoever has allowed an overlap has not chosen these few patients, so that does not waive this.
+        if own and not own_uses and _gaps_of(uses, present, is_used, own.columns) not in (None, own.gaps):
+            raise OtherGapsError("project: another job has left out other patients for missing values")
 
     def _present(self, database: sqlite3.Connection, file: WholeFile) -> PresentFile:
         digests_by = _hasher(database, file)
@@ -402,7 +420,7 @@ def _earlier_uses(database: sqlite3.Connection, *, with_jobs: bool) -> dict[_Use
         keys = json.loads(keys_json)
         if use:
             project = ProjectUse.model_validate_json(use)
-            identity = ProjectUse(key=project.key, name=project.name, columns=project.columns)
+            identity = ProjectUse(key=project.key, name=project.name, columns=project.columns, gaps=project.gaps)
             user = _User(f"the project {project.name}", data, identity, project.columns)
             tokens = np.frombuffer(tokens_of(file), dtype="<u8")
             usage = Usage(tokens=tokens, kinds=[ANALYSED], members=np.ones((1, len(tokens)), dtype=bool))
@@ -414,6 +432,17 @@ def _earlier_uses(database: sqlite3.Connection, *, with_jobs: bool) -> dict[_Use
         user: EarlierUse(data=user.data, columns=user.columns, descriptions=rows, is_project=user.project is not None)
         for user, rows in found.items()
     }
+
+
+def _gaps_of(
+    uses: dict[_User, EarlierUse], present: PresentFile, rows: Array, columns: Collection[str]
+) -> tuple[Gap, ...] | None:
+    """Return the gaps of the projects that have summed some flagged rows and columns; ``None`` if no job has."""
+    users = [user for user, use in uses.items() if (present.shared_rows(use, columns) & rows).any()]
+    of_projects = {user.project.gaps for user in users if user.project}
+    if len(of_projects) == 1:
+        return of_projects.pop()
+    return () if users else None
 
 
 def _had_overlap(present: PresentFile, own: EarlierUse, other: EarlierUse) -> bool:

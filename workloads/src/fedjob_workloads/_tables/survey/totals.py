@@ -35,7 +35,7 @@ SUMS: Final = ("missing", "counted", "total", "squares")
 FLAGS: Final = ("hides_values", "unlisted", "unlisted_rare", *Leak)
 """Entries that count sites: those that hide rare numbers; those with a common, or a rare, value besides the declared
 ones; and those at each degree to which the column gives the label away (`Leak`)."""
-_SAMPLE_COUNTS: Final = ("rows", "outside_subset", "incomplete", "withdrawn")
+_SAMPLE_COUNTS: Final = ("rows", "outside_subset", "incomplete", "few_gaps", "withdrawn")
 _MAX_COUNT: Final = 1 << 53
 _PATIENT_ROWS: Final = {1 << power: f"patient_rows/{1 << power}" for power in range(MAX_PATIENT_ROWS.bit_length())}
 """For each value of `SiteSummary.patient_rows`: the entry that counts the sites with it."""

@@ -1,18 +1,21 @@
 """Word the way on for a study that a project refuses.
 
-It follows from the formula and the earlier analyses, and so tells nothing new about rows. No way undoes another.
+It follows from the formula and the ledger, which says only which columns have gaps. No way undoes another.
 """
 
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from fedjob_protocol._federation.projects import FOR_COMPLETE
 from fedjob_protocol._tables.keys import is_number
 from fedjob_workloads._studies.consent.rules import short_names
+from fedjob_workloads._studies.schemas.needed import drops_gaps
 from fedjob_workloads._studies.schemas.selection import Selection
-from fedjob_workloads._studies.site.project.gaps import Gaps, only_drops_gaps
+from fedjob_workloads._studies.site.project import parts
+from fedjob_workloads._studies.site.project.gaps import Gaps
 from fedjob_workloads._studies.site.project.variables import Variables
 from fedjob_workloads._studies.site.sample import expressions
-from fedjob_workloads._tables.formula.functions import source_column
+from fedjob_workloads._tables.formula.functions import joined_conditions, source_column
 from fedjob_workloads._tables.formula.tree import Node, column
 from fedjob_workloads._tables.pooled.refusals import MAX_ADVICE
 
@@ -22,6 +25,8 @@ _WITH_THRESHOLDS: Final = ("<", "<=", ">", ">=", "cut", "ns", "pmin", "pmax")
 
 def for_variables(nodes: Sequence[Node], selection: Selection, variables: Variables, gaps: Gaps) -> str:
     """Return the ways on if some variables form a small group."""
+    if (gaps.own or gaps.earlier) and len(nodes) == 1 and parts.bare(nodes[0]).key in gaps.accepted:
+        return for_rows(selection, variables, gaps)
     ways = []
     inputs = [node for node in nodes if node != selection.formula.outcome]
     finest = max(nodes, key=lambda node: len(variables.levels(node)))
@@ -44,7 +49,7 @@ def for_rows(selection: Selection, variables: Variables, gaps: Gaps) -> str:
 
 def _other_rows(selection: Selection, variables: Variables, gaps: Gaps) -> Iterator[str]:
     subset = selection.parameters.subset
-    if subset and not only_drops_gaps(subset):
+    if subset and not all(map(drops_gaps, joined_conditions(subset))):
         yield "use no subset, an earlier one or a clearly different one"
     in_terms = {key for node in selection.formula.in_terms for key in node.columns}
     if inputs := [key for key in gaps.own if key in in_terms]:
@@ -69,6 +74,8 @@ def _worded(ways: Sequence[str], gaps: Gaps) -> str:
     cause = ""
     if suspects := [*gaps.own, *gaps.earlier]:
         cause = f"they may be among those with missing values in {short_names(suspects)}; "
+        if gaps.can_amend:
+            ways = [f"{FOR_COMPLETE} {short_names(suspects)}", *ways]
     fitting: list[str] = []
     for way in dict.fromkeys(ways):
         if len(cause + ", ".join([*fitting, way])) <= MAX_ADVICE:

@@ -15,6 +15,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.rules import omitting_sites
 from fedjob_workloads._studies.design.model_matrix import coded_columns
+from fedjob_workloads._studies.schemas.needed import needed_columns
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.plan import MAIN
 from fedjob_workloads._studies.schemas.selection import Selection
@@ -97,6 +98,8 @@ class StudyAnalysis(Analysis):
         self._rows = rows
         self._is_exception = is_exception
         self.further_models = tuple(name for name in selections if name != MAIN)
+        needed = {key for model in selections.values() for key in needed_columns(model)}
+        self.needed = tuple(key for key in declared.keys if key in needed - declared.complete)
 
     @override
     def submission(self, ledger: Ledger) -> Submission:

@@ -61,6 +61,10 @@ class FormulaCohort(FormulaRows, CohortRows):
         return answers
 
     @override
+    def has_gaps(self, key: str) -> bool:
+        return bool(self.column(missing(tree.column(key))).any())
+
+    @override
     def plain_columns(self) -> Sequence[Column]:
         columns: list[Column] = []
         for key in self._summable:
