@@ -143,6 +143,7 @@ def _measure(files: dict[str, Path], repeats: int) -> Section:
     with ExitStack() as stack:
         programs = _start_federation(stack, files)
         project = _approved_project()
+        project.check()  # otherwise the first analysis would include this trial of the whole list
         began = time.perf_counter()
         project.fit("I(num > 0) ~ age + sex")
         values["the first analysis"].append(time.perf_counter() - began)
