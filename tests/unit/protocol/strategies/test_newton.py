@@ -77,9 +77,10 @@ def test_a_column_that_only_tells_the_stratum_is_named(tmp_path):
 )
 def test_separation_is_named_and_a_penalty_helps(tmp_path, model, marker):
     sites = {name: site | {"marker": marker(site)} for name, site in cohorts(model).items()}
-    fit = fitted(tmp_path, sites, model)
+    rules = {"marker": {"checked": True}}
+    fit = fitted(tmp_path, sites, model, recode=rules)
     assert (fit.state, fit.message.split(", ")[0]) == ("Separated", "marker")
-    assert fitted(tmp_path, sites, model, ridge=1).state == "Converged"
+    assert fitted(tmp_path, sites, model, ridge=1, recode=rules).state == "Converged"
 
 
 def test_a_step_that_goes_too_far_is_halved(tmp_path):

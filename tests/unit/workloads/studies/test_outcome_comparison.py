@@ -178,6 +178,14 @@ class TestDisclosure:
         outcome = AskedOutcome(model="", arms=(Arm(variable=variable, level=level),))
         assert self.entries(tmp_path, ward(0).assign(age=lambda rows: rows.age // 10 * 10), outcome) == {}
 
+    def test_a_site_confirms_no_guess_at_a_common_number(self, tmp_path):
+        table = ward(0)
+        member = strict_member.Member(tmp_path, {"days": table.days.to_numpy() // 100, "age": table.age.to_numpy()})
+        trainer = member.join(strict_member.study("I(days > 4) ~ age")).trainer
+        question = AskedOutcomes(outcomes=(AskedOutcome(model="", values=("1", "2", "7")),))
+        entries = trainer.site.outcome_counts(question, trainer.limits).entries
+        assert {name.split("/")[2] for name in entries} == {"has", "lacks"}
+
     def test_a_project_judges_by_flags_that_no_subset_changes(self, tmp_path):
         tables = [ward(0), ward(1), without_deaths(ward(2))]
         table = pd.concat(each.assign(site=name) for each, name in zip(tables, "abc", strict=True))

@@ -96,8 +96,8 @@ class _Counter:
         """Yield the flags of the outcome's values. They follow from the set of common ones, which the survey has."""
         frame = self._frame
         keys = self._selection.formula.outcome.columns
-        if not values or len(keys) != 1 or not self._causes:
-            return
+        if not values or [frame.columns[key].kind for key in keys] != ["Category"] or not self._causes:
+            return  # the survey has no common values of numbers
         (key,) = keys
         places = frame.columns[key].positions(column_node(key), values)
         is_surveyed = np.isin(np.arange(frame.offered), frame.rows) | self._is_in_project
