@@ -34,9 +34,9 @@ def trial(seed, sizes=(90, 140, 60, 110), *, spread=0.8, base=0.0, interaction=0
 
 
 def run(table, formula, statistics=None, **settings):
-    """Run a study with each centre as a site. Their outcomes differ on purpose."""
+    """Run a study with each centre as a site. They differ on purpose."""
     sites = [rows for _, rows in table.groupby("centre")]
-    rules = {outcome: {"checked": True} for outcome in ("score", "ill", "grade", "visits", "days") if outcome in table}
+    rules = {name: {"checked": True} for name in table if name not in ("centre", "family")}
     return simulate(Study(formula=formula, **settings), sites, statistics=statistics, parameters={"recode": rules})
 
 
