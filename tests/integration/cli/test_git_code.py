@@ -74,7 +74,8 @@ def test_a_commit_with_folders_for_its_claims_gives_the_model_of_the_same_files(
     assert done.returncode == 0, done.stdout + done.stderr
     run = fedjob.open(home / "runs/j")
     assert run.model()["w"].tolist() == [2 * 2 * 3 * (1 + 3) / 2]
-    assert run.digest == fedjob.Job.from_yaml(a_manifest(tmp_path / "plain", CODE)).run(tmp_path / "run").digest
+    plain = a_manifest(tmp_path / "plain", CODE, inputs=["scale.txt"])
+    assert run.digest == fedjob.Job.from_yaml(plain).run(tmp_path / "run").digest
     run.delete()
     assert not (home / "runs/j").exists()
 
