@@ -149,6 +149,7 @@ class Reconciler:
         """Version in the last call of `changed` that no pass has looked at yet."""
         self._last_write: float | None = None
         self._last_glance = self.clock()
+        self._next_glance: asyncio.TimerHandle | None = None
         self._scope: JobScope | None = None
         self._scope_inputs: object = None
         """The values from which `_scope` was built."""
@@ -433,10 +434,14 @@ class Reconciler:
             seconds = min(seconds, until_wake_up)
         if held_back > 0.0:
             seconds = min(seconds, held_back)
-        loop = asyncio.get_running_loop()
-        end = loop.time() + seconds
-        in_round = decision.status.current_round is not None and not decision.status.holds(ConditionType.SUSPENDED)
-        while in_round and not self._woken.is_set() and end - loop.time() > GLANCE_SECONDS:
-            await wait_while(lambda: not self._woken.is_set(), self._woken, GLANCE_SECONDS)
-            self._glance()
-        await wait_while(lambda: not self._woken.is_set(), self._woken, max(end - loop.time(), 0.0))
+        if decision.status.current_round and not decision.status.holds(ConditionType.SUSPENDED):
+            self._keep_glancing()
+        try:
+            await wait_while(lambda: not self._woken.is_set(), self._woken, seconds)
+        finally:
+            if self._next_glance:
+                self._next_glance.cancel()
+
+    def _keep_glancing(self) -> None:
+        self._glance()
+        self._next_glance = asyncio.get_running_loop().call_later(GLANCE_SECONDS, self._keep_glancing)

@@ -166,6 +166,7 @@ async def test_counter_updates_are_delayed_and_important_changes_are_written_at_
     await settle()
     assert (stage.status.current_round.reported, len(stage.store.written)) == (0, written)
     await asyncio.sleep(CLUSTER.progress_seconds)
+    await settle()  # timers of one instant have no order
     assert (stage.status.current_round.reported, len(stage.store.written)) == (1, written + 1)
     over = seen().aggregator().round(0, RoundState.EVALUATED, reported=[0]).view
     stage.programs.answer("watch/aggregator-0-0/0/1", over)
