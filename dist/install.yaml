@@ -361,10 +361,8 @@ spec:
                           pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                           type: string
                         parameters:
-                          description: 'Parameters of the dataset, which replace all
-                            of `spec.data.parameters`. For the dataset `table`, and
-                            for `images` and `texts` with a built-in model, give only
-                            the parameters that differ. Default: `spec.data.parameters`.'
+                          description: 'Parameters of the dataset, as far as they
+                            differ from `spec.data.parameters`. Default: none.'
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         partition:
@@ -900,8 +898,9 @@ spec:
                   include:
                     description: 'Further files for the sites of a federation, as
                       glob patterns or folders, such as `config/*.yaml`. Sites get
-                      only Python files and the requirements otherwise. A file that
-                      looks like a secret needs its exact path. Default: none.'
+                      only the trainer, the modules that it imports and the requirements
+                      otherwise. A file that looks like a secret needs its exact path.
+                      Default: none.'
                     items:
                       maxLength: 512
                       minLength: 1
@@ -1109,10 +1108,8 @@ spec:
                         pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                         type: string
                       parameters:
-                        description: 'Parameters of the dataset, which replace all
-                          of `spec.data.parameters`. For the dataset `table`, and
-                          for `images` and `texts` with a built-in model, give only
-                          the parameters that differ. Default: `spec.data.parameters`.'
+                        description: 'Parameters of the dataset, as far as they differ
+                          from `spec.data.parameters`. Default: none.'
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       partition:
@@ -1176,9 +1173,9 @@ spec:
                   deadlineSeconds:
                     default: 600
                     description: Time limit of an evaluation in seconds. After that,
-                      training continues unless `stop` needs the result. With clientPods
-                      PerRound, clients evaluate in turns, and the time starts again
-                      with each turn. Default 600.
+                      training continues unless the `objective` needs the result.
+                      With clientPods PerRound, clients evaluate in turns, and the
+                      time starts again with each turn. Default 600.
                     maximum: 31536000
                     minimum: 1
                     type: integer
@@ -1265,11 +1262,12 @@ spec:
                   rule: self.modes.all(mode, self.modes.exists_one(other, other ==
                     mode))
               inputs:
-                description: 'Large files and folders that your code only reads, as
-                  paths or patterns from the manifest''s folder. In a local job, each
-                  process works in a copy of that folder, which gets links to these.
-                  On a cluster it has no effect and sends nothing: a pod finds such
-                  files in its image or on a volume. Default: none.'
+                description: 'Files and folders that your code reads, as paths or
+                  patterns from the manifest''s folder. In a local job, each process
+                  works in a copy of that folder, which has only these, the Python
+                  files and its data. On a cluster it has no effect and sends nothing:
+                  a pod finds such files in its code, in its image or on a volume.
+                  Default: none.'
                 items:
                   maxLength: 1024
                   minLength: 1
@@ -1445,7 +1443,8 @@ spec:
               objective:
                 description: 'The metric to optimize. It determines the best model,
                   which is the job''s result, and from which training restarts once
-                  if it diverges. Default: the result is the newest model.'
+                  if it diverges. Default: the result is the newest model, and the
+                  one with the lowest loss is kept too.'
                 properties:
                   metric:
                     description: Name of a metric of the evaluation, such as accuracy
@@ -1679,10 +1678,10 @@ spec:
                     type: integer
                   maxAttempts:
                     default: 3
-                    description: 'Attempts at a round before onQuorumLoss applies.
-                      Each selects new participants, except after an exception in
-                      a client: then the same participants try again after 10 s, then
-                      60 s. Default 3.'
+                    description: 'Attempts at a round or its evaluation before onQuorumLoss
+                      applies. Each selects new participants, except after an exception:
+                      then the same participants try again after 10 s, then 60 s.
+                      Default 3.'
                     maximum: 1000
                     minimum: 1
                     type: integer
@@ -2840,33 +2839,26 @@ spec:
                 description: Packed.
                 properties:
                   bootId:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                   leader:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                   replicas:
-                    description: Packed.
                     maximum: 7
                     minimum: 0
                     type: integer
                   standbys:
-                    description: Packed.
                     items:
                       properties:
                         committed:
-                          description: Packed.
                           maximum: 1000000
                           minimum: -1
                           type: integer
                         name:
-                          description: Packed.
                           maxLength: 1024
                           type: string
                         silentSince:
-                          description: Packed.
                           format: date-time
                           maxLength: 64
                           type: string
@@ -2877,7 +2869,6 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   uid:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                 type: object
@@ -2899,12 +2890,10 @@ spec:
                     items:
                       properties:
                         name:
-                          description: Packed.
                           maxLength: 64
                           minLength: 1
                           type: string
                         value:
-                          description: Packed.
                           type: number
                       required:
                       - name
@@ -2919,12 +2908,51 @@ spec:
                     minimum: 0
                     type: integer
                   value:
-                    description: Value of the objective's metric.
+                    description: Value of that metric.
                     type: number
                 required:
                 - round
                 - value
                 - digest
+                type: object
+              choice:
+                description: Packed.
+                properties:
+                  answered:
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                  basis:
+                    properties:
+                      clients:
+                        minimum: 0
+                        type: integer
+                      digest:
+                        maxLength: 1024
+                        type: string
+                      metric:
+                        maxLength: 1024
+                        type: string
+                      mode:
+                        maxLength: 1024
+                        type: string
+                    required:
+                    - digest
+                    type: object
+                  compared:
+                    maximum: 1000000
+                    minimum: 0
+                    type: integer
+                  isOutdated:
+                    type: boolean
+                  since:
+                    maximum: 1000000
+                    minimum: 0
+                    type: integer
+                  skipped:
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
                 type: object
               clients:
                 description: State of the clients.
@@ -2977,17 +3005,14 @@ spec:
                     items:
                       properties:
                         firstOrdinal:
-                          description: Packed.
                           maximum: 9007199254740991
                           minimum: 0
                           type: integer
                         generation:
-                          description: Packed.
                           maximum: 9007199254740991
                           minimum: 0
                           type: integer
                         index:
-                          description: Packed.
                           maximum: 9999
                           minimum: 0
                           type: integer
@@ -3102,25 +3127,20 @@ spec:
                     description: Packed.
                     properties:
                       classes:
-                        description: Packed.
                         maximum: 1073741824
                         minimum: 0
                         type: integer
                       count:
-                        description: Packed.
                         maximum: 1073741824
                         minimum: 0
                         type: integer
                       isLabelNamed:
-                        description: Packed.
                         type: boolean
                       label:
-                        description: Packed.
                         maxLength: 253
                         minLength: 1
                         type: string
                       names:
-                        description: Packed.
                         items:
                           maxLength: 253
                           minLength: 1
@@ -3129,7 +3149,6 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       notes:
-                        description: Packed.
                         items:
                           maxLength: 1024
                           type: string
@@ -3215,10 +3234,8 @@ spec:
                 description: Packed.
                 properties:
                   isPending:
-                    description: Packed.
                     type: boolean
                   number:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 1
                     type: integer
@@ -3247,7 +3264,6 @@ spec:
                     items:
                       properties:
                         clients:
-                          description: Packed.
                           items:
                             maximum: 9999
                             minimum: 0
@@ -3256,7 +3272,6 @@ spec:
                           type: array
                           x-kubernetes-list-type: atomic
                         worker:
-                          description: Packed.
                           maximum: 9999
                           minimum: 0
                           type: integer
@@ -3281,74 +3296,58 @@ spec:
                     description: Packed.
                     properties:
                       clients:
-                        description: Packed.
                         items:
                           properties:
                             client:
-                              description: Packed.
                               maximum: 9999
                               minimum: 0
                               type: integer
                             device:
-                              description: Packed.
                               maxLength: 1024
                               type: string
                             epoch:
-                              description: Packed.
                               maximum: 9007199254740991
                               minimum: 0
                               type: integer
                             epochs:
-                              description: Packed.
                               maximum: 9007199254740991
                               minimum: 0
                               type: integer
                             loss:
-                              description: Packed.
                               type: number
                             state:
-                              description: Packed.
                               maxLength: 1024
                               type: string
                             step:
-                              description: Packed.
                               maximum: 9007199254740991
                               minimum: 0
                               type: integer
                             steps:
-                              description: Packed.
                               maximum: 9007199254740991
                               minimum: 0
                               type: integer
                             transfer:
-                              description: Packed.
                               properties:
                                 bytes:
-                                  description: Packed.
                                   maximum: 9007199254740991
                                   minimum: 0
                                   type: integer
                                 bytesPerSecond:
-                                  description: Packed.
                                   maximum: 9007199254740991
                                   minimum: 0
                                   type: integer
                                 direction:
-                                  description: Packed.
                                   maxLength: 1024
                                   type: string
                                 retries:
-                                  description: Packed.
                                   maximum: 9007199254740991
                                   minimum: 0
                                   type: integer
                                 stalledSince:
-                                  description: Packed.
                                   format: date-time
                                   maxLength: 64
                                   type: string
                                 totalBytes:
-                                  description: Packed.
                                   maximum: 9007199254740991
                                   minimum: 0
                                   type: integer
@@ -3364,12 +3363,26 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       observedAt:
-                        description: Packed.
                         format: date-time
                         maxLength: 64
                         type: string
                     required:
                     - observedAt
+                    type: object
+                  reevaluation:
+                    description: Packed.
+                    properties:
+                      repeats:
+                        maximum: 9007199254740991
+                        minimum: 1
+                        type: integer
+                      startedAt:
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                    required:
+                    - repeats
+                    - startedAt
                     type: object
                   repeats:
                     description: Packed.
@@ -3412,17 +3425,14 @@ spec:
                     description: Packed.
                     properties:
                       pending:
-                        description: Packed.
                         maximum: 10000
                         minimum: 0
                         type: integer
                       since:
-                        description: Packed.
                         format: date-time
                         maxLength: 64
                         type: string
                       skipped:
-                        description: Packed.
                         items:
                           maximum: 9999
                           minimum: 0
@@ -3449,36 +3459,27 @@ spec:
                 description: Packed.
                 properties:
                   firstLoss:
-                    description: Packed.
                     type: number
                   lastLoss:
-                    description: Packed.
                     type: number
                   lowestLoss:
-                    description: Packed.
                     type: number
                   metric:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                   recovery:
-                    description: Packed.
                     properties:
                       base:
-                        description: Packed.
                         properties:
                           digest:
-                            description: Packed.
                             maxLength: 71
                             pattern: ^sha256:[0-9a-f]{64}$
                             type: string
                           path:
-                            description: Packed.
                             maxLength: 4096
                             minLength: 1
                             type: string
                           round:
-                            description: Packed.
                             maximum: 1000000
                             minimum: 0
                             type: integer
@@ -3487,10 +3488,8 @@ spec:
                         - digest
                         type: object
                       learningRateFactor:
-                        description: Packed.
                         type: number
                       round:
-                        description: Packed.
                         maximum: 1000000
                         minimum: 0
                         type: integer
@@ -3499,7 +3498,6 @@ spec:
                     - base
                     type: object
                   rounds:
-                    description: Packed.
                     maximum: 10000
                     minimum: 0
                     type: integer
@@ -3509,20 +3507,16 @@ spec:
                 items:
                   properties:
                     after:
-                      description: Packed.
                       maxLength: 1048576
                       type: string
                     before:
-                      description: Packed.
                       maxLength: 1048576
                       type: string
                     field:
-                      description: Packed.
                       maxLength: 253
                       minLength: 1
                       type: string
                     round:
-                      description: Packed.
                       maximum: 1000000000
                       minimum: 0
                       type: integer
@@ -3765,6 +3759,25 @@ spec:
                         type: string
                     required:
                     - observedAt
+                    type: object
+                  reevaluation:
+                    description: Set once the round's evaluation has failed and is
+                      repeated.
+                    properties:
+                      repeats:
+                        description: Number of earlier attempts, which maxAttempts
+                          limits.
+                        maximum: 9007199254740991
+                        minimum: 1
+                        type: integer
+                      startedAt:
+                        description: Start of this attempt.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                    required:
+                    - repeats
+                    - startedAt
                     type: object
                   repeats:
                     description: Number of repetitions with the same participants
@@ -4036,17 +4049,14 @@ spec:
                 description: Packed.
                 properties:
                   held:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 0
                     type: integer
                   requested:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 0
                     type: integer
                   waiting:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 0
                     type: integer
@@ -4056,30 +4066,24 @@ spec:
                 items:
                   properties:
                     count:
-                      description: Packed.
                       maximum: 9007199254740991
                       minimum: 0
                       type: integer
                     index:
-                      description: Packed.
                       maximum: 9999
                       minimum: 0
                       type: integer
                     message:
-                      description: Packed.
                       maxLength: 1024
                       type: string
                     reason:
-                      description: Packed.
                       maxLength: 1024
                       type: string
                     retryAt:
-                      description: Packed.
                       format: date-time
                       maxLength: 64
                       type: string
                     uid:
-                      description: Packed.
                       maxLength: 1024
                       type: string
                   required:
@@ -4097,35 +4101,27 @@ spec:
                 description: Packed.
                 properties:
                   aggregator:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                   client:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                   clientFakeGpu:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                   clientGpu:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                   clientTorch:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                   clientTorchCpu:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                   code:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                   earlier:
-                    description: Packed.
                     items:
                       maxLength: 1024
                       type: string
@@ -4133,7 +4129,6 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   protocol:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 1
                     type: integer
@@ -4182,26 +4177,21 @@ spec:
                 description: Packed.
                 properties:
                   digest:
-                    description: Packed.
                     maxLength: 71
                     pattern: ^sha256:[0-9a-f]{64}$
                     type: string
                   examples:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 0
                     type: integer
                   metrics:
-                    description: Packed.
                     items:
                       properties:
                         name:
-                          description: Packed.
                           maxLength: 64
                           minLength: 1
                           type: string
                         value:
-                          description: Packed.
                           type: number
                       required:
                       - name
@@ -4211,12 +4201,10 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   round:
-                    description: Packed.
                     maximum: 1000000
                     minimum: 0
                     type: integer
                   value:
-                    description: Packed.
                     type: number
                 required:
                 - round
@@ -4270,21 +4258,17 @@ spec:
                 description: Packed.
                 properties:
                   aloneBetter:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 0
                     type: integer
                   federatedBetter:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 0
                     type: integer
                   message:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                   restarted:
-                    description: Packed.
                     items:
                       maximum: 9999
                       minimum: 0
@@ -4293,12 +4277,10 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   round:
-                    description: Packed.
                     maximum: 1000000
                     minimum: 0
                     type: integer
                   undecided:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 0
                     type: integer
@@ -4356,15 +4338,12 @@ spec:
                 description: Packed.
                 properties:
                   bytes:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 0
                     type: integer
                   hasHalves:
-                    description: Packed.
                     type: boolean
                   keepsInitial:
-                    description: Packed.
                     type: boolean
                 required:
                 - bytes
@@ -4378,28 +4357,22 @@ spec:
                 description: Packed.
                 properties:
                   columns:
-                    description: Packed.
                     properties:
                       classes:
-                        description: Packed.
                         maximum: 1073741824
                         minimum: 0
                         type: integer
                       count:
-                        description: Packed.
                         maximum: 1073741824
                         minimum: 0
                         type: integer
                       isLabelNamed:
-                        description: Packed.
                         type: boolean
                       label:
-                        description: Packed.
                         maxLength: 253
                         minLength: 1
                         type: string
                       names:
-                        description: Packed.
                         items:
                           maxLength: 253
                           minLength: 1
@@ -4408,7 +4381,6 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       notes:
-                        description: Packed.
                         items:
                           maxLength: 1024
                           type: string
@@ -4417,28 +4389,23 @@ spec:
                         x-kubernetes-list-type: atomic
                     type: object
                   digest:
-                    description: Packed.
                     maxLength: 71
                     pattern: ^sha256:[0-9a-f]{64}$
                     type: string
                   job:
-                    description: Packed.
                     maxLength: 40
                     minLength: 1
                     pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   path:
-                    description: Packed.
                     maxLength: 4096
                     minLength: 1
                     type: string
                   round:
-                    description: Packed.
                     maximum: 1000000
                     minimum: 0
                     type: integer
                   uid:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                 required:
@@ -4475,26 +4442,21 @@ spec:
                 items:
                   properties:
                     disruptedAt:
-                      description: Packed.
                       format: date-time
                       maxLength: 64
                       type: string
                     disruptedPod:
-                      description: Packed.
                       maxLength: 1024
                       type: string
                     disruptions:
-                      description: Packed.
                       maximum: 1000
                       minimum: 0
                       type: integer
                     failures:
-                      description: Packed.
                       maximum: 1000001
                       minimum: 0
                       type: integer
                     indices:
-                      description: Packed.
                       items:
                         maximum: 9999
                         minimum: 0
@@ -4503,15 +4465,12 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     isUnused:
-                      description: Packed.
                       type: boolean
                     ordinal:
-                      description: Packed.
                       maximum: 1000001
                       minimum: 0
                       type: integer
                     role:
-                      description: Packed.
                       enum:
                       - aggregator
                       - client
@@ -4545,17 +4504,14 @@ spec:
                 items:
                   properties:
                     attempt:
-                      description: Packed.
                       maximum: 9007199254740991
                       minimum: 1
                       type: integer
                     committedAt:
-                      description: Packed.
                       format: date-time
                       maxLength: 64
                       type: string
                     contributors:
-                      description: Packed.
                       items:
                         maximum: 9999
                         minimum: 0
@@ -4564,51 +4520,40 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     digest:
-                      description: Packed.
                       maxLength: 71
                       pattern: ^sha256:[0-9a-f]{64}$
                       type: string
                     durationSeconds:
-                      description: Packed.
                       minimum: 0
                       type: number
                     evaluationProblem:
-                      description: Packed.
                       maxLength: 1024
                       type: string
                     examples:
-                      description: Packed.
                       maximum: 9007199254740991
                       minimum: 0
                       type: integer
                     failed:
-                      description: Packed.
                       maximum: 10000
                       minimum: 0
                       type: integer
                     isUntrained:
-                      description: Packed.
                       type: boolean
                     judged:
-                      description: Packed.
                       maximum: 10000
                       minimum: 0
                       type: integer
                     judgements:
-                      description: Packed.
                       items:
                         properties:
                           client:
-                            description: Packed.
                             maximum: 9999
                             minimum: 0
                             type: integer
                           evidence:
-                            description: Packed.
                             maxLength: 1024
                             type: string
                           verdict:
-                            description: Packed.
                             maxLength: 1024
                             type: string
                         required:
@@ -4619,16 +4564,13 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     metrics:
-                      description: Packed.
                       items:
                         properties:
                           name:
-                            description: Packed.
                             maxLength: 64
                             minLength: 1
                             type: string
                           value:
-                            description: Packed.
                             type: number
                         required:
                         - name
@@ -4638,26 +4580,21 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     notFinite:
-                      description: Packed.
                       maxLength: 1024
                       type: string
                     number:
-                      description: Packed.
                       maximum: 1000000
                       minimum: 0
                       type: integer
                     refused:
-                      description: Packed.
                       maximum: 10000
                       minimum: 0
                       type: integer
                     reported:
-                      description: Packed.
                       maximum: 10000
                       minimum: 0
                       type: integer
                     resample:
-                      description: Packed.
                       maximum: 9007199254740991
                       minimum: 0
                       type: integer
@@ -4745,16 +4682,13 @@ spec:
                     description: Packed.
                     properties:
                       endedAt:
-                        description: Packed.
                         format: date-time
                         maxLength: 64
                         type: string
                       message:
-                        description: Packed.
                         maxLength: 1024
                         type: string
                       reason:
-                        description: Packed.
                         maxLength: 1024
                         type: string
                     required:
@@ -4789,12 +4723,10 @@ spec:
                 description: Packed.
                 properties:
                   attempt:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 1
                     type: integer
                   clients:
-                    description: Packed.
                     items:
                       maximum: 9999
                       minimum: 0
@@ -4803,15 +4735,12 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   fingerprints:
-                    description: Packed.
                     maxLength: 1024
                     type: string
                   others:
-                    description: Packed.
                     items:
                       properties:
                         clients:
-                          description: Packed.
                           items:
                             maximum: 9999
                             minimum: 0
@@ -4820,11 +4749,9 @@ spec:
                           type: array
                           x-kubernetes-list-type: atomic
                         fingerprints:
-                          description: Packed.
                           maxLength: 1024
                           type: string
                         purpose:
-                          description: Packed.
                           enum:
                           - Survey
                           - Update
@@ -4846,7 +4773,6 @@ spec:
                           - Counts10
                           type: string
                         seal:
-                          description: Packed.
                           maxLength: 71
                           pattern: ^sha256:[0-9a-f]{64}$
                           type: string
@@ -4859,7 +4785,6 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   purpose:
-                    description: Packed.
                     enum:
                     - Survey
                     - Update
@@ -4881,22 +4806,18 @@ spec:
                     - Counts10
                     type: string
                   roster:
-                    description: Packed.
                     maxLength: 71
                     pattern: ^sha256:[0-9a-f]{64}$
                     type: string
                   round:
-                    description: Packed.
                     maximum: 1000000
                     minimum: 0
                     type: integer
                   seal:
-                    description: Packed.
                     maxLength: 71
                     pattern: ^sha256:[0-9a-f]{64}$
                     type: string
                   sealedAt:
-                    description: Packed.
                     format: date-time
                     maxLength: 64
                     type: string
@@ -4911,17 +4832,14 @@ spec:
                     description: Packed.
                     properties:
                       digest:
-                        description: Packed.
                         maxLength: 71
                         pattern: ^sha256:[0-9a-f]{64}$
                         type: string
                       path:
-                        description: Packed.
                         maxLength: 4096
                         minLength: 1
                         type: string
                       round:
-                        description: Packed.
                         maximum: 1000000
                         minimum: 0
                         type: integer
@@ -4951,17 +4869,14 @@ spec:
                 description: Packed.
                 properties:
                   attempt:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 1
                     type: integer
                   beganAt:
-                    description: Packed.
                     format: date-time
                     maxLength: 64
                     type: string
                   retryAt:
-                    description: Packed.
                     format: date-time
                     maxLength: 64
                     type: string
@@ -4973,35 +4888,28 @@ spec:
                 items:
                   properties:
                     index:
-                      description: Packed.
                       maximum: 9999
                       minimum: 0
                       type: integer
                     isFailure:
-                      description: Packed.
                       type: boolean
                     message:
-                      description: Packed.
                       maxLength: 1024
                       type: string
                     ordinal:
-                      description: Packed.
                       maximum: 1000000
                       minimum: 0
                       type: integer
                     reason:
-                      description: Packed.
                       maxLength: 1024
                       type: string
                     role:
-                      description: Packed.
                       enum:
                       - aggregator
                       - client
                       - evaluator
                       type: string
                     stoppedAt:
-                      description: Packed.
                       format: date-time
                       maxLength: 64
                       type: string
@@ -5111,48 +5019,39 @@ spec:
                 description: Packed.
                 properties:
                   busy:
-                    description: Packed.
                     maximum: 1
                     minimum: 0
                     type: number
                   cause:
-                    description: Packed.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                     type: string
                   rounds:
-                    description: Packed.
                     maximum: 1000000
                     minimum: 0
                     type: integer
                   suspendedSeconds:
-                    description: Packed.
                     maximum: 9007199254740991
                     minimum: 0
                     type: integer
                   trainingSeconds:
-                    description: Packed.
                     maximum: 1000000000000000000
                     minimum: 0
                     type: number
                   unknownRounds:
-                    description: Packed.
                     maximum: 1000000
                     minimum: 0
                     type: integer
                   waits:
-                    description: Packed.
                     items:
                       properties:
                         cause:
-                          description: Packed.
                           maxLength: 63
                           minLength: 1
                           pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                           type: string
                         seconds:
-                          description: Packed.
                           maximum: 1000000000000000000
                           minimum: 0
                           type: number
@@ -5192,20 +5091,16 @@ spec:
                     description: Packed.
                     properties:
                       base:
-                        description: Packed.
                         properties:
                           digest:
-                            description: Packed.
                             maxLength: 71
                             pattern: ^sha256:[0-9a-f]{64}$
                             type: string
                           path:
-                            description: Packed.
                             maxLength: 4096
                             minLength: 1
                             type: string
                           round:
-                            description: Packed.
                             maximum: 1000000
                             minimum: 0
                             type: integer
@@ -5214,10 +5109,8 @@ spec:
                         - digest
                         type: object
                       learningRateFactor:
-                        description: Packed.
                         type: number
                       round:
-                        description: Packed.
                         maximum: 1000000
                         minimum: 0
                         type: integer
@@ -5916,14 +5809,6 @@ spec:
             && !has(self.status.volume) && !has(self.status.isUncorrectable)) || (self.?status.?reason.orValue('''')
             == ''InvalidSpec'' && !has(self.status.completionTime)) || oldSelf.spec.suspend
             || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()'
-        - fieldPath: .spec.objective
-          message: cannot be changed once round 1 is committed, or privacy depends
-            on it; create a new job
-          reason: FieldValueForbidden
-          rule: '[self.?spec.?objective] == [oldSelf.?spec.?objective] || !has(self.status)
-            || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || (self.?status.?reason.orValue('''')
-            == ''InvalidSpec'' && !has(self.status.completionTime))'
         - fieldPath: .spec.managedBy
           message: cannot be changed
           reason: FieldValueForbidden

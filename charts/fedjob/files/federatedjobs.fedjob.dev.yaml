@@ -651,8 +651,8 @@ spec:
                     maximum: 31536000
                     default: 3600
                   maxAttempts:
-                    description: 'Attempts at a round before onQuorumLoss applies. Each selects new participants, except after
-                      an exception in a client: then the same participants try again after 10 s, then 60 s. Default 3.'
+                    description: 'Attempts at a round or its evaluation before onQuorumLoss applies. Each selects new participants,
+                      except after an exception: then the same participants try again after 10 s, then 60 s. Default 3.'
                     type: integer
                     minimum: 1
                     maximum: 1000
@@ -930,9 +930,8 @@ spec:
                             reason: FieldValueForbidden
                             fieldPath: .shardsPerClient
                         parameters:
-                          description: 'Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset
-                            `table`, and for `images` and `texts` with a built-in model, give only the parameters that differ.
-                            Default: `spec.data.parameters`.'
+                          description: 'Parameters of the dataset, as far as they differ from `spec.data.parameters`. Default:
+                            none.'
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         maxTrainSamples:
@@ -1204,8 +1203,8 @@ spec:
                     maxLength: 512
                   include:
                     description: 'Further files for the sites of a federation, as glob patterns or folders, such as `config/*.yaml`.
-                      Sites get only Python files and the requirements otherwise. A file that looks like a secret needs its
-                      exact path. Default: none.'
+                      Sites get only the trainer, the modules that it imports and the requirements otherwise. A file that
+                      looks like a secret needs its exact path. Default: none.'
                     type: array
                     maxItems: 100
                     items:
@@ -1271,9 +1270,10 @@ spec:
                   reason: FieldValueInvalid
                   fieldPath: .requirements
               inputs:
-                description: 'Large files and folders that your code only reads, as paths or patterns from the manifest''s
-                  folder. In a local job, each process works in a copy of that folder, which gets links to these. On a cluster
-                  it has no effect and sends nothing: a pod finds such files in its image or on a volume. Default: none.'
+                description: 'Files and folders that your code reads, as paths or patterns from the manifest''s folder. In
+                  a local job, each process works in a copy of that folder, which has only these, the Python files and its
+                  data. On a cluster it has no effect and sends nothing: a pod finds such files in its code, in its image
+                  or on a volume. Default: none.'
                 type: array
                 maxItems: 64
                 items:
@@ -1618,9 +1618,9 @@ spec:
                     default:
                     - Evaluator
                   deadlineSeconds:
-                    description: Time limit of an evaluation in seconds. After that, training continues unless `stop` needs
-                      the result. With clientPods PerRound, clients evaluate in turns, and the time starts again with each
-                      turn. Default 600.
+                    description: Time limit of an evaluation in seconds. After that, training continues unless the `objective`
+                      needs the result. With clientPods PerRound, clients evaluate in turns, and the time starts again with
+                      each turn. Default 600.
                     type: integer
                     minimum: 1
                     maximum: 31536000
@@ -1693,9 +1693,8 @@ spec:
                           reason: FieldValueForbidden
                           fieldPath: .shardsPerClient
                       parameters:
-                        description: 'Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset
-                          `table`, and for `images` and `texts` with a built-in model, give only the parameters that differ.
-                          Default: `spec.data.parameters`.'
+                        description: 'Parameters of the dataset, as far as they differ from `spec.data.parameters`. Default:
+                          none.'
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       maxTrainSamples:
@@ -1761,7 +1760,8 @@ spec:
                   gpus: 0
               objective:
                 description: 'The metric to optimize. It determines the best model, which is the job''s result, and from which
-                  training restarts once if it diverges. Default: the result is the newest model.'
+                  training restarts once if it diverges. Default: the result is the newest model, and the one with the lowest
+                  loss is kept too.'
                 type: object
                 properties:
                   metric:
@@ -2437,12 +2437,10 @@ spec:
                       type: object
                       properties:
                         worker:
-                          description: Packed.
                           type: integer
                           minimum: 0
                           maximum: 9999
                         clients:
-                          description: Packed.
                           type: array
                           maxItems: 10000
                           items:
@@ -2468,22 +2466,34 @@ spec:
                     type: integer
                     minimum: 0
                     maximum: 10000
+                  reevaluation:
+                    description: Packed.
+                    type: object
+                    properties:
+                      repeats:
+                        type: integer
+                        minimum: 1
+                        maximum: 9007199254740991
+                      startedAt:
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                    required:
+                    - repeats
+                    - startedAt
                   turns:
                     description: Packed.
                     type: object
                     properties:
                       pending:
-                        description: Packed.
                         type: integer
                         minimum: 0
                         maximum: 10000
                       since:
-                        description: Packed.
                         type: string
                         format: date-time
                         maxLength: 64
                       skipped:
-                        description: Packed.
                         type: array
                         maxItems: 10000
                         items:
@@ -2498,83 +2508,66 @@ spec:
                     type: object
                     properties:
                       observedAt:
-                        description: Packed.
                         type: string
                         format: date-time
                         maxLength: 64
                       clients:
-                        description: Packed.
                         type: array
                         maxItems: 32
                         items:
                           type: object
                           properties:
                             client:
-                              description: Packed.
                               type: integer
                               minimum: 0
                               maximum: 9999
                             state:
-                              description: Packed.
                               type: string
                               maxLength: 1024
                             device:
-                              description: Packed.
                               type: string
                               maxLength: 1024
                             step:
-                              description: Packed.
                               type: integer
                               minimum: 0
                               maximum: 9007199254740991
                             steps:
-                              description: Packed.
                               type: integer
                               minimum: 0
                               maximum: 9007199254740991
                             epoch:
-                              description: Packed.
                               type: integer
                               minimum: 0
                               maximum: 9007199254740991
                             epochs:
-                              description: Packed.
                               type: integer
                               minimum: 0
                               maximum: 9007199254740991
                             loss:
-                              description: Packed.
                               type: number
                             transfer:
-                              description: Packed.
                               type: object
                               properties:
                                 direction:
-                                  description: Packed.
                                   type: string
                                   maxLength: 1024
                                 bytes:
-                                  description: Packed.
                                   type: integer
                                   minimum: 0
                                   maximum: 9007199254740991
                                 totalBytes:
-                                  description: Packed.
                                   type: integer
                                   minimum: 0
                                   maximum: 9007199254740991
                                 bytesPerSecond:
-                                  description: Packed.
                                   type: integer
                                   minimum: 0
                                   maximum: 9007199254740991
                                 retries:
-                                  description: Packed.
                                   type: integer
                                   minimum: 0
                                   maximum: 9007199254740991
                                 stalledSince:
-                                  description: Packed.
                                   type: string
                                   format: date-time
                                   maxLength: 64
@@ -2687,6 +2680,23 @@ spec:
                     type: integer
                     minimum: 0
                     maximum: 10000
+                  reevaluation:
+                    description: Set once the round's evaluation has failed and is repeated.
+                    type: object
+                    properties:
+                      repeats:
+                        description: Number of earlier attempts, which maxAttempts limits.
+                        type: integer
+                        minimum: 1
+                        maximum: 9007199254740991
+                      startedAt:
+                        description: Start of this attempt.
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                    required:
+                    - repeats
+                    - startedAt
                   turns:
                     description: 'With clientPods PerRound: the progress of the survey, or of the evaluation by clients.'
                     type: object
@@ -2863,17 +2873,14 @@ spec:
                       type: object
                       properties:
                         index:
-                          description: Packed.
                           type: integer
                           minimum: 0
                           maximum: 9999
                         generation:
-                          description: Packed.
                           type: integer
                           minimum: 0
                           maximum: 9007199254740991
                         firstOrdinal:
-                          description: Packed.
                           type: integer
                           minimum: 0
                           maximum: 9007199254740991
@@ -2996,37 +3003,30 @@ spec:
                   type: object
                   properties:
                     role:
-                      description: Packed.
                       type: string
                       enum:
                       - aggregator
                       - client
                       - evaluator
                     index:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 9999
                     ordinal:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 1000000
                     stoppedAt:
-                      description: Packed.
                       type: string
                       format: date-time
                       maxLength: 64
                     reason:
-                      description: Packed.
                       type: string
                       maxLength: 1024
                     message:
-                      description: Packed.
                       type: string
                       maxLength: 1024
                     isFailure:
-                      description: Packed.
                       type: boolean
                   required:
                   - role
@@ -3045,30 +3045,24 @@ spec:
                   type: object
                   properties:
                     index:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 9999
                     uid:
-                      description: Packed.
                       type: string
                       maxLength: 1024
                     count:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 9007199254740991
                     retryAt:
-                      description: Packed.
                       type: string
                       format: date-time
                       maxLength: 64
                     reason:
-                      description: Packed.
                       type: string
                       maxLength: 1024
                     message:
-                      description: Packed.
                       type: string
                       maxLength: 1024
                   required:
@@ -3087,14 +3081,12 @@ spec:
                   type: object
                   properties:
                     role:
-                      description: Packed.
                       type: string
                       enum:
                       - aggregator
                       - client
                       - evaluator
                     indices:
-                      description: Packed.
                       type: array
                       maxItems: 10000
                       items:
@@ -3103,31 +3095,25 @@ spec:
                         maximum: 9999
                       x-kubernetes-list-type: atomic
                     ordinal:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 1000001
                     failures:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 1000001
                     disruptions:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 1000
                     disruptedAt:
-                      description: Packed.
                       type: string
                       format: date-time
                       maxLength: 64
                     disruptedPod:
-                      description: Packed.
                       type: string
                       maxLength: 1024
                     isUnused:
-                      description: Packed.
                       type: boolean
                   required:
                   - role
@@ -3289,17 +3275,14 @@ spec:
                 type: object
                 properties:
                   attempt:
-                    description: Packed.
                     type: integer
                     minimum: 1
                     maximum: 9007199254740991
                   beganAt:
-                    description: Packed.
                     type: string
                     format: date-time
                     maxLength: 64
                   retryAt:
-                    description: Packed.
                     type: string
                     format: date-time
                     maxLength: 64
@@ -3310,17 +3293,14 @@ spec:
                 type: object
                 properties:
                   requested:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
                   held:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
                   waiting:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
@@ -3402,36 +3382,30 @@ spec:
                 type: object
                 properties:
                   busy:
-                    description: Packed.
                     type: number
                     minimum: 0
                     maximum: 1
                   cause:
-                    description: Packed.
                     type: string
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                     minLength: 1
                     maxLength: 63
                   trainingSeconds:
-                    description: Packed.
                     type: number
                     minimum: 0
                     maximum: 1.0e+18
                   waits:
-                    description: Packed.
                     type: array
                     maxItems: 16
                     items:
                       type: object
                       properties:
                         cause:
-                          description: Packed.
                           type: string
                           pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                           minLength: 1
                           maxLength: 63
                         seconds:
-                          description: Packed.
                           type: number
                           minimum: 0
                           maximum: 1.0e+18
@@ -3440,17 +3414,14 @@ spec:
                       - seconds
                     x-kubernetes-list-type: atomic
                   rounds:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 1000000
                   unknownRounds:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 1000000
                   suspendedSeconds:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
@@ -3532,32 +3503,26 @@ spec:
                   type: object
                   properties:
                     number:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 1000000
                     digest:
-                      description: Packed.
                       type: string
                       pattern: ^sha256:[0-9a-f]{64}$
                       maxLength: 71
                     attempt:
-                      description: Packed.
                       type: integer
                       minimum: 1
                       maximum: 9007199254740991
                     resample:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 9007199254740991
                     reported:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 10000
                     contributors:
-                      description: Packed.
                       type: array
                       maxItems: 1000
                       items:
@@ -3566,38 +3531,31 @@ spec:
                         maximum: 9999
                       x-kubernetes-list-type: atomic
                     refused:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 10000
                     failed:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 10000
                     judged:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 10000
                     judgements:
-                      description: Packed.
                       type: array
                       maxItems: 10
                       items:
                         type: object
                         properties:
                           client:
-                            description: Packed.
                             type: integer
                             minimum: 0
                             maximum: 9999
                           verdict:
-                            description: Packed.
                             type: string
                             maxLength: 1024
                           evidence:
-                            description: Packed.
                             type: string
                             maxLength: 1024
                         required:
@@ -3605,48 +3563,39 @@ spec:
                         - verdict
                       x-kubernetes-list-type: atomic
                     examples:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 9007199254740991
                     committedAt:
-                      description: Packed.
                       type: string
                       format: date-time
                       maxLength: 64
                     durationSeconds:
-                      description: Packed.
                       type: number
                       minimum: 0
                     metrics:
-                      description: Packed.
                       type: array
                       maxItems: 64
                       items:
                         type: object
                         properties:
                           name:
-                            description: Packed.
                             type: string
                             minLength: 1
                             maxLength: 64
                           value:
-                            description: Packed.
                             type: number
                         required:
                         - name
                         - value
                       x-kubernetes-list-type: atomic
                     evaluationProblem:
-                      description: Packed.
                       type: string
                       maxLength: 1024
                     notFinite:
-                      description: Packed.
                       type: string
                       maxLength: 1024
                     isUntrained:
-                      description: Packed.
                       type: boolean
                   required:
                   - number
@@ -3682,27 +3631,22 @@ spec:
                 type: object
                 properties:
                   round:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 1000000
                   federatedBetter:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
                   aloneBetter:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
                   undecided:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
                   restarted:
-                    description: Packed.
                     type: array
                     maxItems: 1000
                     items:
@@ -3711,7 +3655,6 @@ spec:
                       maximum: 9999
                     x-kubernetes-list-type: atomic
                   message:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                 required:
@@ -3727,7 +3670,7 @@ spec:
                     minimum: 0
                     maximum: 1000000
                   value:
-                    description: Value of the objective's metric.
+                    description: Value of that metric.
                     type: number
                   examples:
                     description: Packed.
@@ -3742,12 +3685,10 @@ spec:
                       type: object
                       properties:
                         name:
-                          description: Packed.
                           type: string
                           minLength: 1
                           maxLength: 64
                         value:
-                          description: Packed.
                           type: number
                       required:
                       - name
@@ -3762,44 +3703,76 @@ spec:
                 - round
                 - value
                 - digest
+              choice:
+                description: Packed.
+                type: object
+                properties:
+                  basis:
+                    type: object
+                    properties:
+                      metric:
+                        type: string
+                        maxLength: 1024
+                      mode:
+                        type: string
+                        maxLength: 1024
+                      clients:
+                        type: integer
+                        minimum: 0
+                      digest:
+                        type: string
+                        maxLength: 1024
+                    required:
+                    - digest
+                  since:
+                    type: integer
+                    minimum: 0
+                    maximum: 1000000
+                  compared:
+                    type: integer
+                    minimum: 0
+                    maximum: 1000000
+                  skipped:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  answered:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  isOutdated:
+                    type: boolean
               lastImprovement:
                 description: Packed.
                 type: object
                 properties:
                   round:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 1000000
                   value:
-                    description: Packed.
                     type: number
                   examples:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
                   metrics:
-                    description: Packed.
                     type: array
                     maxItems: 64
                     items:
                       type: object
                       properties:
                         name:
-                          description: Packed.
                           type: string
                           minLength: 1
                           maxLength: 64
                         value:
-                          description: Packed.
                           type: number
                       required:
                       - name
                       - value
                     x-kubernetes-list-type: atomic
                   digest:
-                    description: Packed.
                     type: string
                     pattern: ^sha256:[0-9a-f]{64}$
                     maxLength: 71
@@ -3812,48 +3785,37 @@ spec:
                 type: object
                 properties:
                   metric:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   firstLoss:
-                    description: Packed.
                     type: number
                   lastLoss:
-                    description: Packed.
                     type: number
                   lowestLoss:
-                    description: Packed.
                     type: number
                   rounds:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 10000
                   recovery:
-                    description: Packed.
                     type: object
                     properties:
                       round:
-                        description: Packed.
                         type: integer
                         minimum: 0
                         maximum: 1000000
                       base:
-                        description: Packed.
                         type: object
                         properties:
                           round:
-                            description: Packed.
                             type: integer
                             minimum: 0
                             maximum: 1000000
                           digest:
-                            description: Packed.
                             type: string
                             pattern: ^sha256:[0-9a-f]{64}$
                             maxLength: 71
                           path:
-                            description: Packed.
                             type: string
                             minLength: 1
                             maxLength: 4096
@@ -3861,7 +3823,6 @@ spec:
                         - round
                         - digest
                       learningRateFactor:
-                        description: Packed.
                         type: number
                     required:
                     - round
@@ -3897,15 +3858,12 @@ spec:
                 type: object
                 properties:
                   bytes:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
                   hasHalves:
-                    description: Packed.
                     type: boolean
                   keepsInitial:
-                    description: Packed.
                     type: boolean
                 required:
                 - bytes
@@ -3944,26 +3902,21 @@ spec:
                     type: object
                     properties:
                       round:
-                        description: Packed.
                         type: integer
                         minimum: 0
                         maximum: 1000000
                       base:
-                        description: Packed.
                         type: object
                         properties:
                           round:
-                            description: Packed.
                             type: integer
                             minimum: 0
                             maximum: 1000000
                           digest:
-                            description: Packed.
                             type: string
                             pattern: ^sha256:[0-9a-f]{64}$
                             maxLength: 71
                           path:
-                            description: Packed.
                             type: string
                             minLength: 1
                             maxLength: 4096
@@ -3971,7 +3924,6 @@ spec:
                         - round
                         - digest
                       learningRateFactor:
-                        description: Packed.
                         type: number
                     required:
                     - round
@@ -4003,41 +3955,33 @@ spec:
                 type: object
                 properties:
                   job:
-                    description: Packed.
                     type: string
                     pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
                     minLength: 1
                     maxLength: 40
                   uid:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   round:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 1000000
                   digest:
-                    description: Packed.
                     type: string
                     pattern: ^sha256:[0-9a-f]{64}$
                     maxLength: 71
                   path:
-                    description: Packed.
                     type: string
                     minLength: 1
                     maxLength: 4096
                   columns:
-                    description: Packed.
                     type: object
                     properties:
                       count:
-                        description: Packed.
                         type: integer
                         minimum: 0
                         maximum: 1073741824
                       names:
-                        description: Packed.
                         type: array
                         maxItems: 2000
                         items:
@@ -4046,20 +3990,16 @@ spec:
                           maxLength: 253
                         x-kubernetes-list-type: atomic
                       label:
-                        description: Packed.
                         type: string
                         minLength: 1
                         maxLength: 253
                       isLabelNamed:
-                        description: Packed.
                         type: boolean
                       classes:
-                        description: Packed.
                         type: integer
                         minimum: 0
                         maximum: 1073741824
                       notes:
-                        description: Packed.
                         type: array
                         maxItems: 10
                         items:
@@ -4139,12 +4079,10 @@ spec:
                     type: object
                     properties:
                       count:
-                        description: Packed.
                         type: integer
                         minimum: 0
                         maximum: 1073741824
                       names:
-                        description: Packed.
                         type: array
                         maxItems: 2000
                         items:
@@ -4153,20 +4091,16 @@ spec:
                           maxLength: 253
                         x-kubernetes-list-type: atomic
                       label:
-                        description: Packed.
                         type: string
                         minLength: 1
                         maxLength: 253
                       isLabelNamed:
-                        description: Packed.
                         type: boolean
                       classes:
-                        description: Packed.
                         type: integer
                         minimum: 0
                         maximum: 1073741824
                       notes:
-                        description: Packed.
                         type: array
                         maxItems: 10
                         items:
@@ -4197,7 +4131,6 @@ spec:
                 type: object
                 properties:
                   purpose:
-                    description: Packed.
                     type: string
                     enum:
                     - Survey
@@ -4219,17 +4152,14 @@ spec:
                     - Counts9
                     - Counts10
                   round:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 1000000
                   attempt:
-                    description: Packed.
                     type: integer
                     minimum: 1
                     maximum: 9007199254740991
                   clients:
-                    description: Packed.
                     type: array
                     maxItems: 10000
                     items:
@@ -4238,33 +4168,27 @@ spec:
                       maximum: 9999
                     x-kubernetes-list-type: atomic
                   roster:
-                    description: Packed.
                     type: string
                     pattern: ^sha256:[0-9a-f]{64}$
                     maxLength: 71
                   seal:
-                    description: Packed.
                     type: string
                     pattern: ^sha256:[0-9a-f]{64}$
                     maxLength: 71
                   fingerprints:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   sealedAt:
-                    description: Packed.
                     type: string
                     format: date-time
                     maxLength: 64
                   others:
-                    description: Packed.
                     type: array
                     maxItems: 18
                     items:
                       type: object
                       properties:
                         purpose:
-                          description: Packed.
                           type: string
                           enum:
                           - Survey
@@ -4286,7 +4210,6 @@ spec:
                           - Counts9
                           - Counts10
                         clients:
-                          description: Packed.
                           type: array
                           maxItems: 10000
                           items:
@@ -4295,12 +4218,10 @@ spec:
                             maximum: 9999
                           x-kubernetes-list-type: atomic
                         seal:
-                          description: Packed.
                           type: string
                           pattern: ^sha256:[0-9a-f]{64}$
                           maxLength: 71
                         fingerprints:
-                          description: Packed.
                           type: string
                           maxLength: 1024
                       required:
@@ -4378,15 +4299,12 @@ spec:
                     type: object
                     properties:
                       reason:
-                        description: Packed.
                         type: string
                         maxLength: 1024
                       message:
-                        description: Packed.
                         type: string
                         maxLength: 1024
                       endedAt:
-                        description: Packed.
                         type: string
                         format: date-time
                         maxLength: 64
@@ -4414,17 +4332,14 @@ spec:
                     type: object
                     properties:
                       round:
-                        description: Packed.
                         type: integer
                         minimum: 0
                         maximum: 1000000
                       digest:
-                        description: Packed.
                         type: string
                         pattern: ^sha256:[0-9a-f]{64}$
                         maxLength: 71
                       path:
-                        description: Packed.
                         type: string
                         minLength: 1
                         maxLength: 4096
@@ -4439,40 +4354,32 @@ spec:
                 type: object
                 properties:
                   leader:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   uid:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   bootId:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   replicas:
-                    description: Packed.
                     type: integer
                     minimum: 0
                     maximum: 7
                   standbys:
-                    description: Packed.
                     type: array
                     maxItems: 6
                     items:
                       type: object
                       properties:
                         name:
-                          description: Packed.
                           type: string
                           maxLength: 1024
                         committed:
-                          description: Packed.
                           type: integer
                           minimum: -1
                           maximum: 1000000
                         silentSince:
-                          description: Packed.
                           type: string
                           format: date-time
                           maxLength: 64
@@ -4484,40 +4391,31 @@ spec:
                 type: object
                 properties:
                   client:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   clientTorch:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   clientTorchCpu:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   clientGpu:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   clientFakeGpu:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   aggregator:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   code:
-                    description: Packed.
                     type: string
                     maxLength: 1024
                   protocol:
-                    description: Packed.
                     type: integer
                     minimum: 1
                     maximum: 9007199254740991
                   earlier:
-                    description: Packed.
                     type: array
                     maxItems: 64
                     items:
@@ -4589,12 +4487,10 @@ spec:
                 type: object
                 properties:
                   number:
-                    description: Packed.
                     type: integer
                     minimum: 1
                     maximum: 9007199254740991
                   isPending:
-                    description: Packed.
                     type: boolean
                 required:
                 - number
@@ -4629,21 +4525,17 @@ spec:
                   type: object
                   properties:
                     round:
-                      description: Packed.
                       type: integer
                       minimum: 0
                       maximum: 1000000000
                     field:
-                      description: Packed.
                       type: string
                       minLength: 1
                       maxLength: 253
                     before:
-                      description: Packed.
                       type: string
                       maxLength: 1048576
                     after:
-                      description: Packed.
                       type: string
                       maxLength: 1048576
                   required:
@@ -5189,12 +5081,6 @@ spec:
           message: cannot be changed unless the job is suspended, is finished, or has not committed round 1
           reason: FieldValueForbidden
           fieldPath: .spec.evaluation.template
-        - rule: '[self.?spec.?objective] == [oldSelf.?spec.?objective] || !has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || (self.?status.?reason.orValue('''') ==
-            ''InvalidSpec'' && !has(self.status.completionTime))'
-          message: cannot be changed once round 1 is committed, or privacy depends on it; create a new job
-          reason: FieldValueForbidden
-          fieldPath: .spec.objective
         - rule: '[self.?spec.?managedBy] == [oldSelf.?spec.?managedBy]'
           message: cannot be changed
           reason: FieldValueForbidden
