@@ -18,7 +18,7 @@ def test_the_list_is_judged_while_its_sample_can_still_be_amended(tmp_path):
     with served_project(tmp_path, files, analyses=LISTED, keepIncomplete=True, approves=False) as team:
         north = team.agents["north"]
         shown = north.command("show", "heart-risk").stdout
-        assert '"plain": passes' in shown
+        assert '"plain": passes' in shown, shown
         assert '"adjusted": would be refused' in shown
         team.approve()
 
