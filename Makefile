@@ -28,7 +28,7 @@ TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,scripts script_alone script
   $(addprefix tests/adapters/test_released.py::,test_trainers_continue_with_their_stored_optimizers test_a_script_continues_with_its_stored_optimizer_and_schedule)
 # These need libraries that the environment of test-lowest lacks.
 FRAMEWORK_TESTS := $(patsubst %,tests/adapters/test_%.py,bases_at_members federate_lightning federate_transformers script_shards progress monai)
-RANK_TESTS := tests/adapters/test_rank_restarts.py
+RANK_TESTS = tests/adapters/test_rank_restarts.py $(if $(QUICK),,tests/adapters/test_released.py -k rank)
 REAL_PROJECT := tests/integration/federation/test_project_jobs.py::test_an_analysis_equals_that_of_the_files_and_the_sites_know_who_asked
 REFUSAL_TESTS := tests/unit/agent tests/unit/client/policy tests/integration/agent/test_running.py \
   $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) $(REAL_PROJECT) \

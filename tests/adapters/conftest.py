@@ -3,6 +3,7 @@
 import os
 import warnings
 from contextlib import suppress
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -21,7 +22,9 @@ with warnings.catch_warnings(), suppress(ModuleNotFoundError):
 
 # If an import started a real card's driver, no forked program could use it.
 if not any(Path(device).exists() for device in GPU_DEVICES):
-    os.environ[PRELOAD_VARIABLE] = "torch torch._dynamo transformers.modeling_utils peft timm"
+    os.environ[PRELOAD_VARIABLE] = "torch torch._dynamo"
+    if find_spec("transformers"):  # the environment of the newest PyTorch has nothing else
+        os.environ[PRELOAD_VARIABLE] += " transformers.modeling_utils peft timm"
 
 HERE = Path(__file__).resolve().parent
 

@@ -60,8 +60,8 @@ def test_ranks_get_their_optimizer_back_after_a_kill(tmp_path, kind, layout):
 @pytest.mark.slow
 @pytest.mark.parametrize("layout", LAYOUTS)
 @pytest.mark.parametrize("kind", ["replicated", "sharded"])
-def test_a_job_that_is_killed_and_continued_equals_an_undisturbed_one(tmp_path, kind, layout):
-    mark = tmp_path / "mark"
+def test_a_job_that_is_killed_and_continued_equals_an_undisturbed_one(tmp_path, tmp_path_factory, kind, layout):
+    mark = tmp_path_factory.mktemp("outside") / "mark"  # a script sees only a copy of the job's folder
     file = script_job(tmp_path, SCRIPT, {"args": [kind, str(mark)], **LAYOUTS[layout]})
     succeed("run", file, "--dir", "calm", cwd=tmp_path)
     mark.touch()

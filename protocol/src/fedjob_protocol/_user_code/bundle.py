@@ -95,7 +95,7 @@ class _Archive(gzip.GzipFile):
     def entries(self, tar: tarfile.TarFile) -> Iterator[tarfile.TarInfo]:
         """Yield the entries, which `tarfile` would also collect."""
         while entry := tar.next():
-            tar.members.clear()
+            tar.members.clear()  # type: ignore[attr-defined]  # its stubs omit it
             tar.pax_headers = {}
             self._allowed_bytes = None
             yield entry

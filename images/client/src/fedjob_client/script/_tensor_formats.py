@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 import torch
+from typing_extensions import override
 
 _TENSOR_PARTS: Final = frozenset(
     {
@@ -20,6 +21,7 @@ _TENSOR_PARTS: Final = frozenset(
 
 
 class _TensorUnpickler(pickle.Unpickler):
+    @override
     def find_class(self, module: str, name: str) -> Any:
         if (module, name) == ("torch.storage", "UntypedStorage"):  # of newer types, such as float8
             return SimpleNamespace(dtype=torch.uint8)  # PyTorch asks it for a type, which the class lacks
