@@ -1,11 +1,14 @@
 """Programs for PyTorch and Flower that were written against a release keep working."""
 
+import sys
+
 import pytest
 
 import fedjob
 from tests.released.examples import WITH_ADAPTERS, manifests, run_example
-from tests.released.releases import LATEST, SINCE_0_3, SINCE_0_4, roughly
+from tests.released.releases import LATEST, SINCE_0_3, SINCE_0_4, SINCE_0_6, roughly
 from tests.released.surface import adapter_surface
+from tests.released.trainings import go_on
 from tests.support.repository import ROOT
 
 
@@ -33,3 +36,15 @@ def test_a_script_continues_with_its_stored_optimizer_and_schedule(release, tmp_
     model = fedjob.open(folder / "interrupted").resume().model()
     weights = {name: values.tolist() for name, values in model.items()}
     assert weights == roughly(release.read("torch-script/expected.json")["model"])
+
+
+@pytest.mark.parametrize("release", SINCE_0_6, ids=str)
+@pytest.mark.parametrize(
+    ("part", "name"),
+    [pytest.param("ranks", "ddp", marks=pytest.mark.slow), ("rank-files", "ddp-wide"), ("ranks", "sharded")],
+)
+def test_ranks_continue_with_their_stored_optimizers_and_schedules(release, part, name, tmp_path):
+    expected = release.read(f"{part}/expected.json")[name]
+    today = go_on(sys.executable, release.restore(tmp_path / part, part), name, expected["overrides"])
+    assert today["digests"][:3] == expected["digests"][:3]  # later ones depend on the processor and on PyTorch
+    assert (today["deliveredRound"], today["model"]) == (4, roughly(expected["model"]))

@@ -25,15 +25,14 @@ def test_the_keys_of_the_commands_for_clusters_are_kept(cluster, home, call, tmp
 
 @pytest.fixture(params=SINCE_0_2, ids=str)
 def kept(request, cluster, home):
-    """The objects of a release's job. Its claim, with its content, and its code are in the test's namespace."""
+    """The objects of a release's job. Its claims, with their content, and its code are in the test's namespace."""
     text = (request.param.folder / "claim/objects.json").read_text()
     objects = json.loads(text.replace(json.loads(text)["job"]["metadata"]["namespace"], home))
-    claim = cluster.api.create(
-        "persistentvolumeclaims",
-        home,
-        as_restored({"apiVersion": "v1", "kind": "PersistentVolumeClaim", **objects["claim"]}),
-    )
-    shutil.copytree(request.param.folder / "claim/volume", cluster.folder / "node/volumes" / claim["metadata"]["uid"])
+    for name, volume in {"claim": "volume", "clientClaim": "client-volume"}.items():
+        if name in objects:  # clients' claims are kept since 0.6.0
+            restored = as_restored({"apiVersion": "v1", "kind": "PersistentVolumeClaim", **objects[name]})
+            claim = cluster.api.create("persistentvolumeclaims", home, restored)
+            shutil.copytree(request.param.folder / "claim" / volume, cluster.volume(claim["metadata"]))
     cluster.api.create(
         "configmaps", home, objects["code"] | {"metadata": {"name": objects["code"]["metadata"]["name"]}}
     )

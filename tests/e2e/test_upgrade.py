@@ -1,4 +1,4 @@
-"""`helm upgrade` from the last release, in the middle of jobs, with the steps that they name."""
+"""`helm upgrade` in the middle of jobs: from the last release, and from the last one of protocol 1."""
 
 import json
 from functools import partial
@@ -18,7 +18,7 @@ from tests.e2e.jobs import (
     suspend,
     uids_of,
 )
-from tests.released.releases import LATEST
+from tests.released.releases import LAST_OF_FORMAT_1, LATEST
 from tests.support.kubectl import RESOURCE, command, committed
 from tests.support.runs import FEDJOB, fedjob, manifest, write_manifest
 
@@ -39,16 +39,16 @@ SPECS = {"plain": PLAIN, "masked": PLAIN | {"clients": 3, "privacy": {"secureAgg
 
 
 @pytest.fixture
-def released(cluster, installation):
-    """The last release, installed in place of today's chart."""
-    tag = LATEST.commit[:8]
-    command("make", "images", f"TAG={tag}", cwd=LATEST.checkout(), seconds=1800)
+def released(release, cluster, installation):
+    """A release, installed in place of today's chart."""
+    tag = release.commit[:8]
+    command("make", "images", f"TAG={tag}", cwd=release.checkout(), seconds=1800)
     for image in images(tag).values():
         load(cluster, image)
     installation.uninstall()
     try:
-        Installation(images=images(tag), chart=LATEST.checkout() / "charts/fedjob").install()
-        yield LATEST.programs() / "fedjob"
+        Installation(images=images(tag), chart=release.checkout() / "charts/fedjob").install()
+        yield release.programs() / "fedjob"
     finally:
         installation.install()
 
@@ -66,8 +66,63 @@ def finish(kubectl, name, more):
     return kubectl.wait_for_job(name, is_complete, "Complete", JOB_SECONDS)
 
 
+def start_jobs(released, kubectl, tmp_path, **of_counter):
+    kubectl.apply(digits("finished", rounds=2, clients=2))
+    kubectl.wait_for_job("finished", is_complete, "Complete", JOB_SECONDS)
+    for name, spec in SPECS.items():
+        kubectl.apply(digits(name, rounds=MANY_ROUNDS, **spec))
+    (tmp_path / "counter.py").write_text(COUNTER)
+    own = {"model": {"name": "own"}, "evaluation": {"modes": []}} | of_counter
+    groups = [{"name": "clients", "replicas": 1, "trainer": "counter.py"}]
+    file = write_manifest(tmp_path, manifest("counter", rounds=MANY_ROUNDS, clientGroups=groups, **own))
+    command(released, "submit", file, "-n", kubectl.namespace, cwd=tmp_path)
+    for name in (*SPECS, "counter"):
+        more_rounds(kubectl, name)
+
+
+def assert_nothing_is_lost(kubectl, installation, tmp_path, finished, counted):
+    for name, spec in SPECS.items():
+        status = finish(kubectl, name, 3)
+        kubectl.apply(digits(f"undisturbed-{name}", rounds=committed(status), **spec))
+        assert status["images"]["client"] == installation.images["client"]
+        undisturbed = kubectl.wait_for_job(f"undisturbed-{name}", is_complete, "Complete", 4 * JOB_SECONDS)
+        assert undisturbed["model"] == status["model"]
+    for name in ("finished", "counter"):
+        file = tmp_path / f"{name}.safetensors"
+        command(FEDJOB, "model", "pull", name, "-n", kubectl.namespace, "--file", file, seconds=JOB_SECONDS)
+    assert sha256_of(tmp_path / "finished.safetensors") == finished
+    assert load_file(tmp_path / "counter.safetensors")["w"].tolist() == [counted]
+
+
+@pytest.mark.parametrize("release", [LATEST], ids=str)
 @pytest.mark.timeout(2400, func_only=True)
-def test_an_upgrade_loses_no_job(released, kubectl, installation, tmp_path):
+def test_an_upgrade_moves_the_jobs_of_the_last_release(released, kubectl, installation, tmp_path):
+    def has_moved(status):
+        return status["images"]["client"] == installation.images["client"]
+
+    wait = partial(kubectl.wait_for_job, seconds=JOB_SECONDS)
+    start_jobs(released, kubectl, tmp_path)
+    finished = kubectl.status("finished")["best"]["digest"]
+    steps = steps_of_doctor(kubectl, tmp_path)
+    assert steps.keys() == {"masked"}
+    assert steps["masked"].startswith("suspend it")
+    suspend(kubectl, "masked")
+
+    installation.install()
+    installation.kubectl("rollout", "status", "deployment/fedjob-operator")
+
+    for name in ("plain", "counter"):
+        wait(name, has_moved, "the new images")
+        more_rounds(kubectl, name)
+        suspend(kubectl, name)
+    counted = committed(finish(kubectl, "counter", 3))
+    assert_nothing_is_lost(kubectl, installation, tmp_path, finished, counted)
+
+
+@pytest.mark.huge
+@pytest.mark.parametrize("release", [LAST_OF_FORMAT_1], ids=str)
+@pytest.mark.timeout(2400, func_only=True)
+def test_an_upgrade_from_protocol_1_holds_jobs_and_loses_none(released, kubectl, installation, tmp_path):
     def upgrade():
         installation.install()
         installation.kubectl("rollout", "status", "deployment/fedjob-operator")
@@ -79,17 +134,8 @@ def test_an_upgrade_loses_no_job(released, kubectl, installation, tmp_path):
         return status["images"]["client"] == installation.images["client"]
 
     wait = partial(kubectl.wait_for_job, seconds=JOB_SECONDS)
-    kubectl.apply(digits("finished", rounds=2, clients=2))
-    finished = wait("finished", is_complete, "Complete")["best"]["digest"]
-    for name, spec in SPECS.items():
-        kubectl.apply(digits(name, rounds=MANY_ROUNDS, **spec))
-    (tmp_path / "counter.py").write_text(COUNTER)
-    own = {"model": {"name": "own"}, "evaluation": {"modes": []}, "clientState": {"persistent": False}}
-    groups = [{"name": "clients", "replicas": 1, "trainer": "counter.py"}]
-    file = write_manifest(tmp_path, manifest("counter", rounds=MANY_ROUNDS, clientGroups=groups, **own))
-    command(released, "submit", file, "-n", kubectl.namespace, cwd=tmp_path)
-    for name in (*SPECS, "counter"):
-        more_rounds(kubectl, name)
+    start_jobs(released, kubectl, tmp_path, clientState={"persistent": False})
+    finished = kubectl.status("finished")["best"]["digest"]
     counter_pods = uids_of(kubectl, job_selector("counter"))
 
     steps = steps_of_doctor(kubectl, tmp_path)
@@ -118,13 +164,4 @@ def test_an_upgrade_loses_no_job(released, kubectl, installation, tmp_path):
     assert steps_of_doctor(kubectl, tmp_path) == {}
 
     upgrade()
-    for name, spec in SPECS.items():
-        status = finish(kubectl, name, 3)
-        kubectl.apply(digits(f"undisturbed-{name}", rounds=committed(status), **spec))
-        assert has_moved(status)
-        assert wait(f"undisturbed-{name}", is_complete, "Complete", seconds=4 * JOB_SECONDS)["model"] == status["model"]
-    for name in ("finished", "counter"):
-        file = tmp_path / f"{name}.safetensors"
-        command(FEDJOB, "model", "pull", name, "-n", kubectl.namespace, "--file", file, seconds=JOB_SECONDS)
-    assert sha256_of(tmp_path / "finished.safetensors") == finished
-    assert load_file(tmp_path / "counter.safetensors")["w"].tolist() == [counted]
+    assert_nothing_is_lost(kubectl, installation, tmp_path, finished, counted)

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.released.releases import RELEASES
+from tests.released.releases import since
 
 
-@pytest.fixture(params=RELEASES, ids=str)
+@pytest.fixture(params=since("0.1.0"), ids=str)
 def release(request):
     return request.param
 

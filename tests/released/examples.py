@@ -14,7 +14,7 @@ from tests.support.kubectl import command
 from tests.support.runs import fedjob
 from tests.support.tcp_ports import free_port
 
-WITH_ADAPTERS = ("15-", "37-", "50-", "52-", "54-", "55-", "58-")
+WITH_ADAPTERS = ("08-", "15-", "37-", "50-", "52-", "54-", "55-", "58-")
 ONLY_ON_CLUSTERS = ("07-gpus/job.yaml", "61-trees/cluster.yaml")
 WITH_HUBS = ("35-federation/job.yaml", "36-recurring/job.yaml", "37-multi-cluster/job.yaml")
 WITH_DOWNLOADS = ("59-trl/job.yaml",)

@@ -28,6 +28,7 @@ class Federation(ExitStack):
         self.folder = folder
         self.programs = programs
         self.outputs = {}
+        self.approved = set()
 
     def serve(self, *options):
         self.enter_context(FileLock(Path(tempfile.gettempdir(), f"fedjob-test-port-{self.port}.lock")))
@@ -64,7 +65,8 @@ class Federation(ExitStack):
 
     def with_stewards(self, sites, call):
         """Return the result of a call, while the sites approve each job about which their agents ask them."""
-        approved = set()
+        approved = self.approved
+        count_before = len(approved)
 
         def is_over():
             for site in sites:
@@ -77,7 +79,7 @@ class Federation(ExitStack):
         with ThreadPoolExecutor() as pool:
             calling = pool.submit(call)
             wait_until(is_over, self.logs, 1200)
-        assert approved, "nobody was asked"
+        assert len(approved) > count_before, "nobody was asked"
         return calling.result()
 
     def wait_for_line(self, party, text):

@@ -91,19 +91,36 @@ class Release:
 RELEASES = [Release(file.name.removesuffix(SUFFIX)) for file in sorted(HERE.glob(f"*{SUFFIX}"))]
 LATEST = RELEASES[-1]
 """The release whose documented names have to keep working."""
-SINCE_0_2 = RELEASES[1:]
+LAST_OF_FORMAT_1 = Release("0.5.0")
+"""Also the last release of protocol 1."""
+
+
+def since(name):
+    """Return the cases of a test for a release and all later ones.
+
+    CI runs the first, and the last of each format. Those between them are ``slow``.
+    """
+    releases = RELEASES[RELEASES.index(Release(name)) :]
+    in_ci = (releases[0], LAST_OF_FORMAT_1, LATEST)
+    return [pytest.param(release, marks=() if release in in_ci else pytest.mark.slow) for release in releases]
+
+
+SINCE_0_2 = since("0.2.0")
 """The releases with the Python API, studies, hosts, privacy, submitted code and records on claims."""
-SINCE_0_3 = RELEASES[2:]
+SINCE_0_3 = since("0.3.0")
 """The releases with formulas, trees, Scaffold, declared state and federations."""
-SINCE_0_4 = RELEASES[3:]
+SINCE_0_4 = since("0.4.0")
 """The releases with plans, training scripts and projects."""
-SINCE_0_5 = RELEASES[4:]
+SINCE_0_5 = since("0.5.0")
 """The releases whose sites train in pods."""
+SINCE_0_6 = since("0.6.0")
+"""The releases with rounded steps, edits, files of ranks, listed analyses and a recorded standing approval."""
 
 
 def replace_folder(root: Path, old: str, new: str) -> None:
-    """Change the absolute paths in the jobs, their options, the policies and the audit logs below a folder."""
-    for name in ("job.json", "run-options.json", "site.yaml", "audit.jsonl", "mandate.json", ".fedjob-outputs"):
+    """Change the absolute paths in the runs, the policies and the audit logs below a folder."""
+    of_runs = ("job.json", "run-options.json", "failures.jsonl", ".fedjob-outputs")
+    for name in (*of_runs, "site.yaml", "audit.jsonl", "mandate.json"):
         for file in root.rglob(name):
             file.write_text(file.read_text().replace(old, new))
 

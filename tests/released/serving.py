@@ -1,5 +1,6 @@
 """A server with its members, from the programs of any release."""
 
+import re
 import subprocess
 import tempfile
 import urllib.error
@@ -49,6 +50,16 @@ def at_site(programs, folder, *words):
     done = fedjob(*words, "--state-dir=state", cwd=folder, program=str(programs / "fedjob-client"))
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
+
+
+def list_analysis(programs, folder, file):
+    """Add the entry for a job that `fedjob-client check` prints to the policy of each site."""
+    for site in SITES:
+        check = ("check", f"../{file}", "--site=site.yaml", "--state-dir=state")
+        refused = fedjob(*check, cwd=folder / site, program=str(programs / "fedjob-client"))
+        (entry,) = re.findall(r"analyses there: (.*)", refused.stdout + refused.stderr)
+        with (folder / site / "site.yaml").open("a") as policy:
+            policy.write(f"analyses:\n- {entry}\n")
 
 
 def run_with_sites(folder, file, name, programs):

@@ -7,7 +7,7 @@ import pytest
 from fedjob_agent._joining.invitation import read_invitation
 from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
 from tests.released.federation import NAME, Federation
-from tests.released.releases import LATEST, SINCE_0_3, contents, kept, roughly
+from tests.released.releases import LAST_OF_FORMAT_1, LATEST, SINCE_0_3, SINCE_0_6, contents, kept, roughly
 from tests.released.serving import SITES, started
 from tests.released.surface import broken, keys
 from tests.support.federations import DIRECT, write_patients
@@ -78,6 +78,18 @@ def test_a_further_study_needs_no_new_invitation_or_confirmation(folder, expecte
     assert audit.read_text().startswith(audit_before)
 
 
+@pytest.mark.parametrize("release", SINCE_0_6, ids=str)
+def test_a_standing_approval_covers_the_same_job_again(folder):
+    with Federation(folder, UPGRADED) as federation:
+        federation.serve()
+        federation.output("hub", "federation", "remove", NAME, "hill")
+        for site in SITES:
+            federation.join(site)
+        again = ("run", "first.yaml", "--set=metadata.name=again")
+        federation.with_stewards(SITES, lambda: federation.output("hub", *again))
+    assert {site for site, _ in federation.approved} == set(SITES) - {"lake"}
+
+
 def test_an_invitation_is_read_whole(folder):
     file = folder / "hub/hill.invitation"
     recorded = json.loads(file.read_bytes())
@@ -98,9 +110,10 @@ def test_an_invitation_from_before_the_upgrade_admits_its_site(release, folder):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", [LATEST], ids=str)
-def test_an_agent_that_is_not_upgraded_is_refused_and_named(release, folder):
-    refusal = f"fedjob {release} (protocol 1) cannot work with fedjob {__version__} (protocol {PROTOCOL_VERSION})"
+@pytest.mark.parametrize(("release", "protocol"), [(LAST_OF_FORMAT_1, 1), (LATEST, 2)], ids=str)
+def test_an_agent_that_is_not_upgraded_is_refused_and_named(release, protocol, folder):
+    today = f"fedjob {__version__} (protocol {PROTOCOL_VERSION})"
+    refusal = f"fedjob {release} (protocol {protocol}) cannot work with {today}"
     with Federation(folder, UPGRADED) as federation:
         federation.serve()
         federation.join("south")

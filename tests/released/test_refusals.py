@@ -10,11 +10,17 @@ from fedjob_aggregator._storage.checkpoints import CheckpointStore
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._storage.job_folder import FORMAT, FolderError
 from tests.integration.steering import invoke
-from tests.released.releases import contents
+from tests.released.releases import RELEASES, contents
 from tests.support.runs import fedjob
 
 NEWER = FORMAT + 1
 RESUME = ("run", "interrupted.yaml", "--dir", "interrupted", "--resume")
+
+
+@pytest.fixture(params=RELEASES, ids=str)
+def release(request):
+    """None is ``slow``, so that CI runs only a sample of each matrix."""
+    return request.param
 
 
 def fields_of(file):

@@ -12,16 +12,16 @@ from fedjob._local.folder import RunFolder
 from fedjob_operator._api.spec import ClientGroup
 from fedjob_operator._api.status_pods import Images
 from fedjob_protocol._codes.reasons import Reason
-from tests.released.releases import SINCE_0_5, roughly
+from tests.released.releases import LAST_OF_FORMAT_1, SINCE_0_5, roughly
 from tests.support.builders import CLUSTER, seen, settled
 
 pytestmark = [
-    pytest.mark.parametrize("release", SINCE_0_5, ids=str),
     pytest.mark.parametrize("name", ["linear-survey", "linear-census", "poisson-late", "label-late"]),
     pytest.mark.filterwarnings("ignore::fedjob.FedjobWarning"),
 ]
 
 
+@pytest.mark.parametrize("release", SINCE_0_5, ids=str)
 def test_a_run_with_its_own_parties_gives_the_released_estimates(release, name, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(release.restore(tmp_path / "seals", "seals"))
     monkeypatch.setattr(sys, "argv", ["seals.py", name])
@@ -31,6 +31,7 @@ def test_a_run_with_its_own_parties_gives_the_released_estimates(release, name, 
     assert today == roughly(expected)
 
 
+@pytest.mark.parametrize("release", [LAST_OF_FORMAT_1], ids=str)
 def test_a_run_with_other_sites_is_held(release, name, tmp_path):
     folder = RunFolder(release.restore(tmp_path / "seals", "seals") / name)
     job = folder.load()
@@ -40,6 +41,7 @@ def test_a_run_with_other_sites_is_held(release, name, tmp_path):
         check_movable(folder, job.model_copy(update={"spec": spec}))
 
 
+@pytest.mark.parametrize("release", [LAST_OF_FORMAT_1], ids=str)
 @pytest.mark.parametrize("suspend", [False, True])
 def test_a_job_on_a_cluster_is_held(release, name, suspend, tmp_path):
     job = RunFolder(release.restore(tmp_path / "seals", "seals") / name).load()

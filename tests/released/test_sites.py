@@ -8,9 +8,8 @@ import pytest
 
 import fedjob
 from tests.released.releases import SINCE_0_2
-from tests.released.serving import SITES, at_site, run_with_sites
+from tests.released.serving import at_site, list_analysis, run_with_sites
 from tests.support.runs import PROGRAMS
-from tests.support.runs import fedjob as run_program
 
 pytestmark = pytest.mark.parametrize("release", SINCE_0_2, ids=str)
 
@@ -37,12 +36,8 @@ def test_a_site_has_its_key_and_its_spending(release, folder):
 
 
 def test_a_masked_study_gives_the_released_model_once_the_policies_list_it(folder):
-    for site in SITES:
-        check = ("check", "../masked.yaml", "--site=site.yaml", "--state-dir=state")
-        refused = run_program(*check, cwd=folder / site, program=str(PROGRAMS / "fedjob-client"))
-        (entry,) = re.findall(r"analyses there: (.*)", refused.stdout + refused.stderr)
-        with (folder / site / "site.yaml").open("a") as policy:
-            policy.write(f"analyses:\n- {entry}\n")
+    if "analyses:" not in (folder / "north/site.yaml").read_text():  # a policy of a release up to 0.5
+        list_analysis(PROGRAMS, folder, "masked.yaml")
     today = run_again(folder, "masked").model()
     for name, values in fedjob.open(folder / "masked").model().items():
         np.testing.assert_allclose(today[name], values, rtol=1e-6)

@@ -11,7 +11,7 @@ from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._numerics.tensors import sha256_of
 from tests.integration.steering import invoke
-from tests.released.releases import kept
+from tests.released.releases import RELEASES, kept
 from tests.released.serving import train_session
 from tests.support.runs import PROGRAMS, Folder, fedjob
 
@@ -43,6 +43,7 @@ def test_a_run_from_another_machine_is_read_and_predicts(release, tmp_path, name
     )
 
 
+@pytest.mark.parametrize("release", RELEASES, ids=str)
 def test_no_field_of_a_job_is_lost(release):
     # Hubs and agents have other records of this name.
     files = [file for file in release.folder.rglob("job.json") if {"announced", "_federation"}.isdisjoint(file.parts)]

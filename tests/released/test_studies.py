@@ -8,7 +8,7 @@ import pytest
 
 from tests.released.outputs import STUDY_COMMANDS, command_keys
 from tests.released.releases import LATEST, SINCE_0_2, kept, roughly
-from tests.released.surface import broken
+from tests.released.surface import broken, unannounced
 from tests.support.runs import PROGRAMS
 
 
@@ -28,6 +28,4 @@ def test_the_script_prints_the_released_results(release, name, tmp_path, monkeyp
 
 def test_the_keys_of_json_output_are_kept(tmp_path):
     today = command_keys(PROGRAMS, LATEST.restore(tmp_path / "studies", "studies"), STUDY_COMMANDS)
-    # A column without signs has no such key, and the only sign of these tables was that their gaps are filled.
-    signs = "gone: survey drafted.yaml: .sites[].summary.columns[].signs"
-    assert broken(LATEST.read("studies/expected.json")["keys"], today) == [signs, f"{signs}[]"]
+    assert unannounced(broken(LATEST.read("studies/expected.json")["keys"], today), LATEST.steps()) == []

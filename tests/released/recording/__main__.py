@@ -21,6 +21,7 @@ from tests.released.recording.seals import write_seals
 from tests.released.recording.sites import write_sites
 from tests.released.recording.stored import write_stored
 from tests.released.recording.studies import write_studies
+from tests.released.recording.trainings import write_rank_files, write_ranks, write_rounded, write_steered
 from tests.released.releases import HERE, Release
 from tests.support.kubectl import command
 from tests.support.repository import ROOT
@@ -85,6 +86,10 @@ PARTS = {
     "groups": partial(written_by, write_groups),
     "numpy-script": partial(write_script, "numpy_script.py", ADAPTERS),
     "torch-script": partial(write_script, "torch_script.py", ADAPTERS),
+    "ranks": partial(write_ranks, ADAPTERS),
+    "rank-files": partial(write_rank_files, ADAPTERS),
+    "rounded": partial(written_by, write_rounded),
+    "steered": partial(written_by, write_steered),
     "project": partial(written_by, write_project),
     "surface.txt": surface,
     "outputs.txt": outputs,
@@ -104,6 +109,14 @@ def check_paths(scratch, part):
             sys.exit(f"{file.relative_to(scratch)} names a folder of this machine; add the file to `replace_folder`")
 
 
+def record(release, part):
+    with tempfile.TemporaryDirectory() as scratch:
+        PARTS[part](release, Path(scratch).resolve() / part)
+        check_paths(Path(scratch).resolve(), part)
+        shutil.move(Path(scratch) / part, release.folder / part)
+    print(f"recorded {release}/{part}", flush=True)
+
+
 def main(name, revision):
     release, commit = Draft(name), command("git", "rev-parse", f"{revision}^{{commit}}", cwd=ROOT).strip()
     if release.archive.exists():
@@ -113,15 +126,12 @@ def main(name, revision):
         (release.folder / "commit").write_text(f"{commit}\n")
     if release.commit != commit:
         sys.exit(f"{name} was recorded from {release.commit}, not from {commit}; use another NAME")
-    for part, record in PARTS.items():
+    for part in PARTS:
         if not (release.folder / part).exists():
-            with tempfile.TemporaryDirectory() as scratch:
-                record(release, Path(scratch).resolve() / part)
-                check_paths(Path(scratch).resolve(), part)
-                shutil.move(Path(scratch) / part, release.folder / part)
-            print(f"recorded {name}/{part}", flush=True)
+            record(release, part)
     pack(release.folder, release.archive)
     shutil.rmtree(release.folder)
 
 
-main(*sys.argv[1:])
+if __name__ == "__main__":
+    main(*sys.argv[1:])

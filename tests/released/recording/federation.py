@@ -7,7 +7,7 @@ from tests.support.federations import write_patients
 
 
 def write_federation(programs, folder):
-    """Write the folders after a masked study, with the release's answers about them."""
+    """Write the folders after a masked study, which one site approves for the future too, with its answers."""
     with Federation(folder, dict.fromkeys(["hub", *SITES], programs)) as federation:
         federation.serve(f"--url=https://localhost:{federation.port}")
         federation.output("hub", "federation", "invite", NAME, *SITES)
@@ -20,8 +20,9 @@ def write_federation(programs, folder):
         for site in SITES:
             federation.output(site, "confirm", code)
         federation.draft("first", "weight ~ age + sex")
-        federation.output("hub", "run", "first.yaml", "--dir=first")
+        federation.with_stewards(SITES, lambda: federation.output("hub", "run", "first.yaml", "--dir=first"))
         reports = [federation.report_at(site, "first") for site in SITES]
+        federation.output("lake", "approve", "first", "--until=2999-12-31", "--runs=5")
         federation.output("hub", "federation", "invite", NAME, "hill")
         expected = {
             "report": reports[0],

@@ -21,6 +21,11 @@ PROPOSAL = {
     "complete": ["ill", "age", "sex"],
     "subset": "age >= 32",
     "until": "2999-12-31",
+    "analyses": [
+        {"name": "main", "formula": "ill ~ age + sex", "by": "sex"},
+        {"name": "threshold", "formula": "marker ~ I(age > 50) + sex"},
+        {"name": "not-yet-run", "formula": "marker ~ weight + sex"},
+    ],
 }
 FIRST_ANALYSES = ("main", "threshold", "subset", "threshold-outcome", "arithmetic", "plan", "curves")
 OUTSIDE_THE_SAMPLE = "P-0-7"
@@ -35,7 +40,7 @@ def write_project(programs, folder):
     with ProjectFederation(folder, dict.fromkeys(PARTIES, programs)) as federation:
         _set_up(federation, tables)
         federation.propose(**PROPOSAL)
-        federation.analyse(*FIRST_ANALYSES, "close-threshold")
+        federation.with_stewards(SITES, lambda: federation.analyse(*FIRST_ANALYSES, "close-threshold"))
 
         federation.output("north", "forget", "patients", OUTSIDE_THE_SAMPLE)
         federation.analyse("main", researcher="student")
@@ -110,6 +115,6 @@ def _later_reports(programs, folder):
     names = ("new", "curves")
     with ProjectFederation(copy, dict.fromkeys(PARTIES, programs)) as federation:
         federation.start()
-        reports = dict(zip(names, federation.analyse(*names), strict=True))
+        reports = dict(zip(names, federation.with_stewards(SITES, lambda: federation.analyse(*names)), strict=True))
     assert not any("refusal" in report for report in reports.values()), reports
     return reports

@@ -3,7 +3,7 @@
 import yaml
 
 from tests.released.recording.folders import finish
-from tests.released.serving import SITES, at_site, run_with_sites
+from tests.released.serving import SITES, at_site, list_analysis, run_with_sites
 from tests.support.cohorts import COLUMNS, cohort, write_table
 from tests.support.runs import manifest
 
@@ -49,6 +49,8 @@ def write_sites(programs, folder):
         at_site(programs, folder / name, "ledger", "create", "registry", "--site=site.yaml")
     for name, spec in SPECS.items():
         (folder / f"{name}.yaml").write_text(yaml.safe_dump(manifest(name, **COMMON, **spec)))
+    list_analysis(programs, folder, "masked.yaml")
+    for name in SPECS:
         run_with_sites(folder, f"{name}.yaml", name, programs)
     ledger = at_site(programs, folder / SITES[0], "ledger", "show", "--site=site.yaml")
     finish(folder, {"keys": keys, "ledger": ledger})

@@ -1,6 +1,7 @@
 """Let a release write each kind of stored data."""
 
 import json
+from functools import partial
 
 import psutil
 import yaml
@@ -51,12 +52,7 @@ PREDICT = {
 
 def write_stored(programs, folder):
     """Write the data into a new folder, with the release's answers about them in ``expected.json``."""
-
-    def ask(*words):
-        done = fedjob(*words, "-o", "json", cwd=folder, program=str(programs / "fedjob"))
-        assert done.returncode == 0, done.stderr
-        return json.loads(done.stdout.splitlines()[-1])
-
+    ask = partial(_ask, programs, folder)
     _write_inputs(folder)
     undisturbed = {"finished": ask("run", "finished.yaml", "--dir", "finished")["status"]["model"]["digest"]}
     for name in ("interrupted", "standbys"):
@@ -64,16 +60,22 @@ def write_stored(programs, folder):
         _interrupt(programs, folder, name)
     for number in (1, 2):
         assert train_session(folder, number, programs)["phase"] == "Complete"
-    runs = {
-        name: {
-            "digests": [record["digest"] for record in ask("rounds", name)],
-            "state": ask("describe", name)["state"],
-            "predict": options,
-            "outputs": ask("predict", name, *options)["outputs"],
-        }
-        for name, options in PREDICT.items()
-    }
-    finish(folder, {"undisturbed": undisturbed, "runs": runs})
+    finish(folder, {"undisturbed": undisturbed, "runs": {name: _answers(ask, name) for name in PREDICT}})
+
+
+def _ask(programs, folder, *words):
+    done = fedjob(*words, "-o", "json", cwd=folder, program=str(programs / "fedjob"))
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout.splitlines()[-1])
+
+
+def _answers(ask, name):
+    options = PREDICT[name]
+    digests = [record["digest"] for record in ask("rounds", name)]
+    answers = {"digests": digests, "state": ask("describe", name)["state"], "predict": options}
+    if options is not OWN_TRAINER:  # its model lacks the personal layers, so it does not predict
+        answers["outputs"] = ask("predict", name, "--checkpoint=final", *options)["outputs"]
+    return answers
 
 
 def _write_inputs(folder):

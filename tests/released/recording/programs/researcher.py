@@ -23,6 +23,7 @@ ANALYSES = {
     },
     "curves": {"formula": "Surv(days, died) ~ sex + strata(.site)", "by": "sex", "time_grid": 300},
     "close-threshold": {"formula": "marker ~ I(age > 51) + sex"},
+    "not-yet-run": {"formula": "marker ~ weight + sex"},
     "new": {"formula": "marker ~ weight + I(age > 40)"},
 }
 
