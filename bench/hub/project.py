@@ -77,8 +77,8 @@ def _start_federation(stack: ExitStack, files: dict[str, Path]) -> dict[str, lis
     fedjob.Federation("heart").invite(*files)
     agents = []
     for site, file in files.items():
-        data = (f"--data=patients={file}", f"--set=data.patients.columns=[{NAMES}]")
-        data += ("--set=data.patients.offer.chol.checked=true",)  # one hospital has only zeros
+        data = [f"--data=patients={file}", f"--set=data.patients.columns=[{NAMES}]"]
+        data.append("--set=data.patients.offer.chol.checked=true")  # one hospital has only zeros
         join = ("fedjob_client", "join", f"{site}.invitation", *data, "--yes", f"--state-dir={site}")
         agents.append(stack.enter_context(_daemon(site, *join)))
     _until(lambda: all(", ".join(files) in Path(f"{site}.log").read_text() for site in files))  # all keys are known

@@ -189,7 +189,7 @@ def with_choice(
     best = status.best
     last = None if is_anew else status.last_improvement
     update: dict[str, object] = {"compared": record.round, "is_outdated": False}
-    if name in metrics and not record.overflow:
+    if name and name in metrics and not record.overflow:
         former = (choice.basis.metric, choice.basis.mode) if choice.basis else (name, mode)
         has_other_goal = (former[0], former[1] or ObjectiveMode.MIN) != (name, mode or ObjectiveMode.MIN)
         if (is_anew or has_other_goal or best is None) and record.round > spec.evaluation.period_rounds:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from fedjob_agent._checks.member import SERVER_URL, site_values
+from fedjob_agent._checks.member import site_values
 from fedjob_agent._dialog.screen import literal
 from fedjob_agent._projects.cohorts import trial_folder
 from fedjob_agent._state.folder import AgentFolder
@@ -23,6 +23,7 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._program.service import load_job
 from fedjob_client.errors import ClientError
 from fedjob_client.settings import Settings
+from fedjob_protocol._codes.routes import SERVER_URL
 from fedjob_protocol._federation.analyses import Analysis
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.offered_values import has_words
