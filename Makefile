@@ -27,7 +27,8 @@ TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,scripts script_alone script
   pretrained chat_tokens unusual_bases halves) \
   $(addprefix tests/adapters/test_released.py::,test_trainers_continue_with_their_stored_optimizers test_a_script_continues_with_its_stored_optimizer_and_schedule)
 # These need libraries that the environment of test-lowest lacks.
-FRAMEWORK_TESTS := $(patsubst %,tests/adapters/test_%.py,bases_at_members federate_lightning federate_transformers script_shards progress monai)
+FRAMEWORK_TESTS := $(patsubst %,tests/adapters/test_%.py,bases_at_members federate_lightning federate_transformers script_shards progress monai) \
+  tests/adapters/test_released.py::test_ranks_continue_with_their_stored_optimizers_and_schedules
 RANK_TESTS = tests/adapters/test_rank_restarts.py $(if $(QUICK),,tests/adapters/test_released.py -k rank)
 REAL_PROJECT := tests/integration/federation/test_project_jobs.py::test_an_analysis_equals_that_of_the_files_and_the_sites_know_who_asked
 REFUSAL_TESTS := tests/unit/agent tests/unit/client/policy tests/integration/agent/test_running.py \
