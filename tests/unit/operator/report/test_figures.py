@@ -197,9 +197,11 @@ def test_the_curves_have_all_rows_and_no_small_step(counts):
     assert set(accumulate(group.rows for group in groups)) <= set(map(sum, corners))
 
 
-@pytest.mark.parametrize(("second", "words"), [([0, 30], "differ by X"), ([10, 20], "share one intercept")])
-def test_the_methods_claim_one_intercept_unless_a_column_is_the_site(second, words):
-    survey, preparation = pool([site("a", category([30]), [15, 15]), site("b", category(second), [15, 15])], "softmax")
+@pytest.mark.parametrize(
+    ("first", "second", "words"), [([30], [0, 30], "differ by X"), ([20, 10], [10, 20], "share one intercept")]
+)
+def test_the_methods_claim_one_intercept_unless_a_column_is_the_site(first, second, words):
+    survey, preparation = pool([site("a", category(first), [15, 15]), site("b", category(second), [15, 15])], "softmax")
     assert words in _intercepts(SimpleNamespace(survey=survey), preparation)
 
 
