@@ -10,7 +10,7 @@ CHECKSUM_KEY: Final = "fedjob.checksum"
 """The checksum of the same file without this key. Releases up to 0.6 wrote none."""
 
 
-def encode_checked(arrays: Mapping[str, Array], metadata: Mapping[str, str]) -> Iterable[Block]:
+def encode_checked(arrays: Mapping[str, Array], metadata: Mapping[str, str]) -> Iterable[memoryview]:
     """Return the blocks of a file."""
     return encode_chunks(arrays, {**metadata, CHECKSUM_KEY: xxh3_of(encode_chunks(arrays, metadata))})
 

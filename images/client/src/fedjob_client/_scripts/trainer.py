@@ -178,8 +178,8 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
             first = self.step(request, watch)
         finally:
             read_steps(self._step_reader, meter)  # leaves no record for the next training
-        if names := self._suspects(first.change, may_follow_restart=config.round == 2 and bool(state_before)):
-            self._check_own_copy(request, state_before, first.change, names, check_cancelled)
+        if suspects := self._suspects(first.change, may_follow_restart=config.round == 2 and bool(state_before)):
+            self._check_own_copy(request, state_before, first.change, suspects, check_cancelled)
         config.check_cancelled()
         reads_of(config).update(first.training_reads)
         meter.non_finite_step = first.suspect_step

@@ -11,7 +11,7 @@ import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from numbers import Real
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from torch.optim.lr_scheduler import LambdaLR, LRScheduler, ReduceLROnPlateau
 from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
@@ -234,8 +234,9 @@ def _counting(kind: Any, method: str, paces: dict[int, Pace], live: set[int], nu
             elif method == "step" and isinstance(position, int) and abs(position - number) <= 1:
                 pace = pace._replace(offset=position - number)
             if is_of_timm(schedule) and isinstance(position, Real):
-                first, _ = pace.positions.get(method, (position, None))
-                pace = pace._replace(positions={**pace.positions, method: (first, position)})
+                last = cast("float", position)
+                first, _ = pace.positions.get(method, (last, None))
+                pace = pace._replace(positions={**pace.positions, method: (first, last)})
             paces[id(schedule)] = pace
             if id(schedule) not in live and not is_over(schedule):
                 live.add(id(schedule))
