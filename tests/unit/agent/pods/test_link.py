@@ -66,7 +66,7 @@ def test_a_payload_beyond_its_limit_is_not_read(ends):
 def test_an_image_with_another_protocol_is_refused(ends, tmp_path, offset):
     member, pod = ends
     pod.send(Hello(version=PROTOCOL_VERSION + offset, release="9"))
-    with pytest.raises(RefusedError, match=r"image: fedjob 9 \(protocol [13]\) cannot work with fedjob"):
+    with pytest.raises(RefusedError, match=r"image: fedjob 9 \(protocol [24]\) cannot work with fedjob"):
         Conversation(member, StoredState(tmp_path), lambda: None).greet(lambda: None)
 
 

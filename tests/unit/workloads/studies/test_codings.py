@@ -111,10 +111,11 @@ def test_the_dot_names_groups_that_one_site_lacks():
 
 
 @pytest.mark.parametrize("declared", [None, {"age": None}])
-def test_a_site_may_have_no_date_of_death(tmp_path, declared):
+def test_a_site_may_have_no_date_of_death_if_that_is_checked(tmp_path, declared):
     table = coded(["2020-03-01", "2021-03-01", ""], [""])[["centre", "age", "x"]]
     study = Study(formula="I(!is.na(x) & x < '2021-01-01') ~ .")
-    assert as_job(tmp_path, table, study, declared=declared).baseline.events == (table.x == "2020-03-01").sum()
+    result = as_job(tmp_path, table, study, declared=declared, parameters={"recode": {"x": {"checked": True}}})
+    assert result.baseline.events == (table.x == "2020-03-01").sum()
 
 
 def test_declared_categories_do_not_turn_a_slope_into_a_factor(tmp_path):
