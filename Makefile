@@ -123,7 +123,7 @@ lint: $(VENV)/.dev ## Lint: style, layers, shell scripts
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/lint-imports --no-cache
-	$(BIN)/shellcheck .ci/* requirements/compile images/client/*.sh examples/demo-cluster.sh
+	$(BIN)/shellcheck .ci/* requirements/compile images/client/*.sh examples/demo-cluster.sh tests/device/*.sh
 
 types: $(VENV)/.dev ## Check the types
 	$(BIN)/mypy

@@ -1,6 +1,7 @@
 import json
 import math
 
+import pytest
 import requests
 
 from tests.gpu.conftest import SIMULATED
@@ -32,6 +33,16 @@ def test_a_client_that_was_started_by_hand_trains_on_the_gpu(tmp_path):
         health = requests.get(f"{client.url}/health", timeout=60).json()
         trained = requests.post(f"{client.url}/train", json={"epochs": 3, "num_samples": 20}, timeout=60).json()
     assert (health["cuda_available"], health["backend"], trained["backend"]) == (True, "gpu", "gpu")
+
+
+@pytest.mark.skipif(SIMULATED, reason="500 epochs take too long in the simulator")
+def test_the_kernel_gives_the_numbers_of_the_lab(tmp_path):
+    with a_client(tmp_path, None, "--device", "gpu", token=None) as client:
+        long, short = (
+            requests.post(f"{client.url}/train", json=body, timeout=120).json() for body in ({}, {"epochs": 50})
+        )
+    assert (long["backend"], short["backend"]) == ("gpu", "gpu")
+    assert (long["w"], long["b"], short["b"]) == pytest.approx((3.5, 2, 1.27), abs=0.07)
 
 
 def test_a_whole_job_with_clients_on_the_gpu_learns_and_repeats_its_digest(tmp_path):
