@@ -15,7 +15,7 @@ from fedjob_agent._pods.failures import SEE_LOG, invalid_answer
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._pods.messages import Outcome
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tasks.evaluations import allows_sums
+from fedjob_client._tasks.evaluations import allows_sums, evaluation_provenance
 from fedjob_client._training.encoding import (
     EncodedUpdate,
     arrays_of,
@@ -124,6 +124,7 @@ def evaluation(job: Loaded, site: SitePolicy, task: StepTask, outcome: Outcome, 
         message=NON_FINITE_METRICS + ", ".join(not_finite) if not_finite else None,
         sums=told.sums if told.sums and has_known_sums and allows_sums(job, site, told.sums) else None,
         meaning=without_names(told.meaning),
+        provenance=evaluation_provenance(job) if told.provenance else None,
         baseline=_baseline(job, site, told.baseline, tells_words=tells_words)
         if told.baseline and may_compare
         else None,

@@ -2,7 +2,7 @@
 
 from pydantic import Field
 
-from fedjob_protocol.wire import Answer, ShortText
+from fedjob_protocol.wire import MAX_SAFE_INTEGER, Answer, ShortText
 
 
 class Basis(Answer):
@@ -12,7 +12,7 @@ class Basis(Answer):
     """The objective's metric, or else the loss; unset if there is neither."""
     mode: ShortText | None = None
     """The objective's mode; unset without an objective."""
-    clients: int = Field(default=0, ge=0)
+    clients: int = Field(default=0, ge=0, le=MAX_SAFE_INTEGER)
     """Number of clients that have measured it."""
     digest: ShortText
     """Digest of who has measured it, with the fingerprints that they have told."""

@@ -26,7 +26,7 @@ def member(tmp_path_factory):
     [
         ("ill ~ arm * ward + log(crp) + .site", {"by": "arm", "subset": "age >= 18"}),
         ("crp ~ arm * age + I(weight/(age/30)^2)", {"subset": "age < 69 & !is.na(crp) & ward != 'roof'"}),
-        ("ill ~ crp + I(crp^2) + I(crp^3) + I((age - 50)^2)", {"subset": "ward == 'east' | ward == 'west'"}),
+        ("ill ~ crp + I(crp^2) + I((age - 50)^2) + I((age - 50)^3)", {"subset": "ward == 'east' | ward == 'west'"}),
         ("ill ~ cut(age, c(0, 18, 45, 60, Inf)) + ns(crp, knots = c(2, 6), Boundary.knots = c(0.5, 20))", {}),
         ("I(100 * (weight - age)/age) ~ pmin(age, 50) + pmax(age, 50) + I(1/crp)", {}),
         ("ill ~ arm + frail + cluster(chart)", {"by": "arm"}),
@@ -39,6 +39,13 @@ def member(tmp_path_factory):
 )
 def test_an_ordinary_study_is_accepted(member, formula, settings):
     assert member.answer(formula, **settings) == ACCEPTED
+
+
+@pytest.mark.costly
+def test_the_cube_of_a_skewed_column_is_refused_but_not_that_of_its_logarithm(member):
+    subset = "ward == 'east' | ward == 'west'"
+    assert "I(crp^3) could rest on a single patient" in member.answer("ill ~ crp + I(crp^2) + I(crp^3)", subset=subset)
+    assert member.answer("ill ~ log(crp) + I(log(crp)^2) + I(log(crp)^3)", subset=subset) == ACCEPTED
 
 
 @pytest.mark.costly

@@ -8,8 +8,8 @@ import pytest
 import statsmodels.formula.api as smf
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT
+from fedjob_client._lifecycle.workload import built_in_factory
 from fedjob_client._training.simulation import run_rounds
-from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.trainer import ClientContext
 from fedjob_protocol._statistics.interface import Inquiry, with_findings
 from fedjob_protocol._statistics.known import survey_checks
@@ -25,6 +25,7 @@ from tests.unit.client.builders import a_config
 from tests.unit.workloads.studies.trials import effects, studied
 from tests.unit.workloads.tables.test_codes import MASKS
 from tests.unit.workloads.tables.test_statistics import result_of
+from tests.unit.workloads.trees.sites import Idle
 
 CHECKED = {"checked": True}
 
@@ -61,6 +62,7 @@ def checked_job(folder, tables, formula=None, *, is_masked=False, rules=None, la
     declared = [{"name": name, "categories": each} for name, each in (declared | (columns or {})).items()]
     declared = [column for column in declared if column["name"].lower() in read]
     privacy = {"secureAggregation": {}, "columns": declared} if is_masked else None
+    algorithm = Idle() if model == "trees" else study
     trainers = {}
     for at, table in enumerate(tables):
         table.to_csv(folder / f"{at}.csv", index=False)
@@ -69,7 +71,7 @@ def checked_job(folder, tables, formula=None, *, is_masked=False, rules=None, la
         data = {"name": "table", "path": str(folder / f"{at}.csv"), "parameters": parameters}
         config = a_config(model={"name": model}, data=data, privacy=privacy).model_copy(update={"index": at})
         context = ClientContext(index=at, name=f"s{at}", group="all", seed=0, model=config.model, data=config.data)
-        trainers[f"s{at}"] = TableTrainer(config, context, BuiltinTrainer.from_context, OWN_CLIENT, study)
+        trainers[f"s{at}"] = TableTrainer(config, context, built_in_factory(config), OWN_CLIENT, algorithm)
     survey, preparation = _masked_survey(trainers, model, study) if is_masked else survey_here(trainers)
     job = SimpleNamespace(errors=survey.errors, warnings=survey.warnings, estimates=None)
     if study and not survey.errors:

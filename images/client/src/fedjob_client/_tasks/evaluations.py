@@ -48,11 +48,11 @@ def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: St
         message=NON_FINITE_METRICS + ", ".join(not_finite) if not_finite else None,
         sums=_sums(job, site),
         meaning=meaning,
-        provenance=_provenance(job),
+        provenance=evaluation_provenance(job),
     )
 
 
-def _provenance(job: Loaded) -> Provenance | None:
+def evaluation_provenance(job: Loaded) -> Provenance | None:
     """Return the fingerprints on which the metrics depend. The aggregator compares those of a client's data."""
     told = job.provenance.told
     data = told.data_fingerprint if job.config.role is Role.EVALUATOR else None

@@ -81,9 +81,9 @@ async def surveyed(folder, privacy):
 async def test_the_comparison_follows_the_masked_survey_also_after_a_crash(tmp_path, monkeypatch, crash_at):
     monkeypatch.setitem(SITES["north"], "age", [12 * years for years in SITES["north"]["age"]])
     async with surveyed(tmp_path, MASKED) as operator:
-        (warning,) = (await operator.survey(crash_at)).warnings
-    assert warning.startswith("at least one site: column 'age' has a mean")
-    assert operator.job.status.survey.warnings == (warning,)
+        with pytest.raises(AssertionError, match="at least one site: column 'age' has a mean"):
+            await operator.survey(crash_at)
+    assert operator.job.status.reason == "TableMismatch"
 
 
 @pytest.mark.costly
