@@ -31,7 +31,10 @@ async def test_a_trainer_with_a_package_gives_the_same_model_in_pods_and_beside_
     async with job_at(tmp_path / "plain", pods=False) as job:
         expected = await job.results(1)
     async with job_at(tmp_path / "pods", WITH_LIBRARY, packages=packages, idle_seconds=0) as job:
-        assert await job.results(1) == expected
+        found = await job.results(1)
+    for (_, plain), (_, in_pods) in zip(expected, found, strict=True):
+        assert plain.pop("provenance") != in_pods.pop("provenance")  # their code differs
+    assert found == expected
     assert "damping" not in sys.modules
     assert not [*job.site.path.rglob("damping*")]
     async with job_at(tmp_path / "member", WITH_LIBRARY, packages=packages, pods=False) as job:
