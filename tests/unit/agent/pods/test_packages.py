@@ -32,13 +32,13 @@ async def test_a_trainer_with_a_package_gives_the_same_model_in_pods_and_beside_
         expected = await job.results(1)
     async with job_at(tmp_path / "pods", WITH_LIBRARY, packages=packages, idle_seconds=0) as job:
         found = await job.results(1)
-    for (_, plain), (_, in_pods) in zip(expected, found, strict=True):
-        assert plain.pop("provenance") != in_pods.pop("provenance")  # their code differs
-    assert found == expected
     assert "damping" not in sys.modules
     assert not [*job.site.path.rglob("damping*")]
     async with job_at(tmp_path / "member", WITH_LIBRARY, packages=packages, pods=False) as job:
-        assert await job.results(1) == expected
+        assert await job.results(1) == found
+    for (_, plain), (_, in_pods) in zip(expected, found, strict=True):
+        assert plain.pop("provenance") != in_pods.pop("provenance")  # their code differs
+    assert found == expected
 
 
 async def test_only_a_pod_takes_a_package_in_place_of_one_that_fedjob_has_imported(tmp_path):
