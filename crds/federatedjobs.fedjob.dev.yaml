@@ -3719,6 +3719,7 @@ spec:
                       clients:
                         type: integer
                         minimum: 0
+                        maximum: 9007199254740991
                       digest:
                         type: string
                         maxLength: 1024

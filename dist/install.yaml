@@ -2925,6 +2925,7 @@ spec:
                   basis:
                     properties:
                       clients:
+                        maximum: 9007199254740991
                         minimum: 0
                         type: integer
                       digest:
