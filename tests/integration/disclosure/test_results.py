@@ -73,7 +73,9 @@ def test_a_stratified_fit_starts_elsewhere_and_still_finds_aliased_and_separated
     table["born"] = 1900 + table.beds / 10 - table.age
     table["cured"] = ((table.ill == 0) & (table.ward == "heron")) * 1
     formula = f"ill ~ {terms} + strata(.site)"
-    analysis = LocalProject(tmp_path, table).fit(formula, model="logistic", is_exception=True)
+    project = LocalProject(tmp_path, table)
+    project.declare("born", checked=True)
+    analysis = project.fit(formula, model="logistic", is_exception=True)
     assert_equals_an_ordinary_study(analysis, table, formula)
     assert len(analysis.totals("model.score")[0]) == 3  # with the intercept
     assert analysis.report.model["null_deviance"] is None
