@@ -1924,12 +1924,14 @@ spec:
               message: would keep more than 1,000 models of spec.rounds; raise it
               reason: FieldValueInvalid
               fieldPath: .aggregator.storage.keepEveryRounds
-            - rule: oldSelf.hasValue() || !has(self.objective) || self.objective.mode == 'Max' || !self.objective.metric.matches('^(clients/)?((eval|val|valid|validation|test)[_/])?(accuracy|acc|auc|r2|f1|concordance|sensitivity|specificity|precision|recall|dice)$')
+            - rule: oldSelf.hasValue() && has(oldSelf.value().objective) && has(self.objective) && oldSelf.value().objective
+                == self.objective || !has(self.objective) || self.objective.mode == 'Max' || !self.objective.metric.matches('^(clients/)?((eval|val|valid|validation|test)[_/])?(accuracy|acc|auc|r2|f1|concordance|sensitivity|specificity|precision|recall|dice)$')
               optionalOldSelf: true
               message: selects the worst model by this metric; set spec.objective.mode to Max
               reason: FieldValueInvalid
               fieldPath: .objective.mode
-            - rule: oldSelf.hasValue() || !has(self.objective) || self.objective.mode == 'Min' || !self.objective.metric.matches('^(clients/)?((eval|val|valid|validation|test)[_/])?(loss|mae|mse|rmse|perplexity)$')
+            - rule: oldSelf.hasValue() && has(oldSelf.value().objective) && has(self.objective) && oldSelf.value().objective
+                == self.objective || !has(self.objective) || self.objective.mode == 'Min' || !self.objective.metric.matches('^(clients/)?((eval|val|valid|validation|test)[_/])?(loss|mae|mse|rmse|perplexity)$')
               optionalOldSelf: true
               message: selects the worst model by this metric; set spec.objective.mode to Min
               reason: FieldValueInvalid

@@ -2306,15 +2306,17 @@ spec:
                 to Max
               optionalOldSelf: true
               reason: FieldValueInvalid
-              rule: oldSelf.hasValue() || !has(self.objective) || self.objective.mode
-                == 'Max' || !self.objective.metric.matches('^(clients/)?((eval|val|valid|validation|test)[_/])?(accuracy|acc|auc|r2|f1|concordance|sensitivity|specificity|precision|recall|dice)$')
+              rule: oldSelf.hasValue() && has(oldSelf.value().objective) && has(self.objective)
+                && oldSelf.value().objective == self.objective || !has(self.objective)
+                || self.objective.mode == 'Max' || !self.objective.metric.matches('^(clients/)?((eval|val|valid|validation|test)[_/])?(accuracy|acc|auc|r2|f1|concordance|sensitivity|specificity|precision|recall|dice)$')
             - fieldPath: .objective.mode
               message: selects the worst model by this metric; set spec.objective.mode
                 to Min
               optionalOldSelf: true
               reason: FieldValueInvalid
-              rule: oldSelf.hasValue() || !has(self.objective) || self.objective.mode
-                == 'Min' || !self.objective.metric.matches('^(clients/)?((eval|val|valid|validation|test)[_/])?(loss|mae|mse|rmse|perplexity)$')
+              rule: oldSelf.hasValue() && has(oldSelf.value().objective) && has(self.objective)
+                && oldSelf.value().objective == self.objective || !has(self.objective)
+                || self.objective.mode == 'Min' || !self.objective.metric.matches('^(clients/)?((eval|val|valid|validation|test)[_/])?(loss|mae|mse|rmse|perplexity)$')
             - fieldPath: .clientGroups
               message: a project covers only the rows of its sites; remove the other
                 groups

@@ -459,7 +459,8 @@ _SPEC: Final = (
             f"!self.objective.metric.matches('{pattern}')",
             message=f"selects the worst model by this metric; set spec.objective.mode to {mode}",
             field=".objective.mode",
-            exempt=_STORED,
+            exempt=f"{_STORED} && has(oldSelf.value().objective) && has(self.objective) && "
+            "oldSelf.value().objective == self.objective",
         )
         for mode, pattern in USUAL_NAMES.items()
     ),

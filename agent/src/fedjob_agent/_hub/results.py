@@ -7,6 +7,7 @@ and its files; ``target`` is the site's folder for that job's results.
 
 import asyncio
 import filecmp
+import hashlib
 import json
 import re
 from collections.abc import Awaitable, Callable
@@ -18,7 +19,6 @@ from fedjob_agent._hub.downloads import download_part
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._federation.jobs import MAX_REPORT_BYTES, FileInfo, JobFile, JobState
 from fedjob_protocol._federation.site_api import JobNotice
-from fedjob_protocol._numerics.tensors import sha256_of
 from fedjob_protocol._storage.durable import rename_over, sync_folder, write_durably
 from fedjob_protocol._transfer.download import RangeDownload
 
@@ -77,10 +77,16 @@ def check_received(model: Path) -> None:
     """Raise `DataError` if a site's model is no longer the one that it has received."""
     received = _receipt(model.parent).get(JobFile.MODEL)
     try:
-        if received is not None and (actual := sha256_of(model)) != received:
+        if received is not None and (actual := _digest(model)) != received:
             raise DataError(f"{model} is damaged: it has {actual}, not {received}; ask the coordinator for a copy")
     except OSError as error:
         raise DataError(f"{model} cannot be read: {error.strerror or error}") from error
+
+
+def _digest(file: Path) -> str:
+    """Return a file's digest. The protocol's function for this would load NumPy into the agent."""
+    with file.open("rb") as stream:
+        return f"sha256:{hashlib.file_digest(stream, 'sha256').hexdigest()}"
 
 
 def _lacking(notice: JobNotice, target: Path) -> dict[JobFile, FileInfo]:
@@ -99,7 +105,7 @@ def _receipt(target: Path) -> dict[str, str]:
 
 def _finish_download(part: Path, name: JobFile, digest: str) -> None:
     """Verify a whole download, give it its final name, and add it to the receipt."""
-    actual = sha256_of(part)
+    actual = _digest(part)
     if actual != digest:
         part.unlink()
         raise RefusedError(f"{name} has the digest {actual}, but the hub lists {digest}; it is fetched again")

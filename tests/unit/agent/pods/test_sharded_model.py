@@ -40,6 +40,8 @@ async def test_the_disk_changes_no_result(tmp_path):
                 allow_large_models(job)
                 results.append(await job.results(2))
                 assert bool(os.fstat(shared_memory.create_on_disk(None)).st_size) == (name == "disk")
+    for (_, in_memory), (_, on_disk) in zip(*results, strict=True):
+        assert in_memory.pop("provenance") != on_disk.pop("provenance")  # the scripts differ
     assert results[0] == results[1]
 
 
