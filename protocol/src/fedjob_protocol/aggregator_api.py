@@ -566,7 +566,7 @@ class RoundRecord(Answer):
     """Distribution over the clients, by metric."""
     best: bool = False
     basis: Basis | None = Field(default=None, exclude_if=is_absent)
-    """What the evaluation rests on, if it has measured the model."""
+    """The basis of the evaluation; unset if it has not measured the model."""
     is_kept: bool = Field(default=False, exclude_if=is_absent)
     """True if the model stays on the volume, as ``keepEveryRounds`` asks."""
     fingerprint: dict[str, str] = Field(default_factory=dict)

@@ -71,7 +71,7 @@ class Choice(Answer):
     """State of the choice of the best model. Only figures of the same clients, data and code are compared."""
 
     basis: Basis | None = None
-    """What the compared figures rest on."""
+    """The basis of the compared figures."""
     since: RoundNumber | None = None
     """The round with which the choice has begun anew, if it has."""
     compared: RoundNumber = 0

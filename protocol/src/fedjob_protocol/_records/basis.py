@@ -6,7 +6,7 @@ from fedjob_protocol.wire import MAX_SAFE_INTEGER, Answer, ShortText
 
 
 class Basis(Answer):
-    """What stands behind the figure by which a round competes for the best model."""
+    """The metric by which a round competes for the best model, and who has measured it."""
 
     metric: ShortText | None = None
     """The objective's metric, or else the loss; unset if there is neither."""

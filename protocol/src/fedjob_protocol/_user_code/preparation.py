@@ -37,7 +37,7 @@ class Receipt(Answer):
 
 
 class SiteFiles(Answer):
-    """What decides on the files that a bundle gets from a folder, or that sites get from a commit."""
+    """The settings that select a bundle's files from a folder, or the sites' files from a commit."""
 
     include: tuple[str, ...] = ()
     scripts: tuple[str, ...] = ()

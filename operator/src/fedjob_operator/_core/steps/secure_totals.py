@@ -74,7 +74,7 @@ def total(
 
 
 def next_attempt(context: Context, intent: SecureSum) -> Step:
-    """Return the step after which the parties are asked anew. A seal stays."""
+    """Return the step that begins another attempt of the sum, and keeps its seal."""
     return _write_intent(context, intent.model_copy(update={"attempt": intent.attempt + 1, "roster": None}))
 
 
