@@ -1,5 +1,6 @@
 """``fedjob init --script``: write the manifest for a training script, which is read but not run."""
 
+import json
 import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -11,12 +12,14 @@ from fedjob._cli.output import answer
 from fedjob._cluster.code.script_reading import ScriptUse, script_use
 from fedjob._errors import ManifestError, UsageError, file_errors
 from fedjob._local.code import Code
-from fedjob._manifest.checks import problems_here
+from fedjob._manifest.checks import problems_here, workspace_of
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.script_draft import CLIENTS, drafted_length, located_command, script_document
+from fedjob._manifest.unlisted import unlisted
 from fedjob._manifest.weighting import with_weighting
 from fedjob._manifest.writing import manifest_text
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._validation.rules import unsupported_on_cluster
 from fedjob_protocol._policy.script_commands import ScriptCommand
 
@@ -47,7 +50,7 @@ def init_script(file: Path, options: Mapping[str, Any], cluster: "Cluster | None
     if options["federation"]:
         _for_federation(file, command, use, options, cluster, force=force)
         return
-    document = _document(command, use, options)
+    document = _document(command, use, options, folder)
     notes = list(_notes(command, use))
     if not use.has_context:
         notes.append("the script does not call script.context(), so all clients may train on the same data")
@@ -64,7 +67,7 @@ def init_script(file: Path, options: Mapping[str, Any], cluster: "Cluster | None
     )
 
 
-def _document(command: ScriptCommand, use: ScriptUse, options: Mapping[str, Any]) -> dict[str, Any]:
+def _document(command: ScriptCommand, use: ScriptUse, options: Mapping[str, Any], folder: Path) -> dict[str, Any]:
     clients = {"name": "clients", "replicas": options["clients"] or CLIENTS}
     document = script_document(command, clients, _length(command, use), evaluates=use.evaluates)
     if options["secure_aggregation"]:
@@ -74,7 +77,20 @@ def _document(command: ScriptCommand, use: ScriptUse, options: Mapping[str, Any]
     on_cluster = unsupported_on_cluster(job.spec)
     if problems := [problem for problem in problems_here(job) if problem in on_cluster]:
         raise ManifestError(problems)
+    if job.spec.inputs is None and job.spec.code is None:
+        _check_needs_no_inputs(job, command.script, folder)
     return document
+
+
+def _check_needs_no_inputs(job: FederatedJob, script: str, folder: Path) -> None:
+    """Let the user declare the files that a script names. A draft cannot tell data from the cache of a lone run."""
+    with file_errors(folder):
+        lacking = unlisted(job.spec, Code(folder), workspace_of(job, folder, str(folder)))
+    if lacking:
+        option = shlex.quote(f"spec.inputs={json.dumps(lacking, ensure_ascii=False)}")
+        problem = f"{script} names {', '.join(lacking)}, which the clients get only as inputs"
+        remedy = f"add --set {option}; leave its caches and outputs out of that list, even if it is empty then"
+        raise UsageError(f"{problem}; {remedy}")
 
 
 def _length(command: ScriptCommand, use: ScriptUse) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Warn of files that a job's code names, but that a process's copy of its folder lacks.
+"""Find the files that a job's code names, but that a process's copy of its folder lacks.
 
 A library may report such a file in its own words, and code may silently do without it.
 """
@@ -20,7 +20,14 @@ from fedjob_protocol._user_code.workspace import Workspace
 
 
 def warn_of_unlisted(spec: FederatedJobSpec, code: Code, workspace: Workspace) -> None:
-    """Warn if a text in the trainers, their arguments or the model's parameters is a path or pattern of one."""
+    """Warn of the `unlisted` files."""
+    if lacking := unlisted(spec, code, workspace):
+        remedy = f"if it is no cache and no output, list it: inputs: {json.dumps(lacking, ensure_ascii=False)}"
+        warn(f"warning: your code names {', '.join(lacking)}, which the clients do not get; {remedy}")
+
+
+def unlisted(spec: FederatedJobSpec, code: Code, workspace: Workspace) -> list[str]:
+    """Return the texts in the trainers, their arguments or the model's parameters that are paths or patterns of one."""
     home = Path(workspace.home)
     commands = scripts_of(spec).values()
     apps = [spec.model.parameters.get("clientapp")]
@@ -33,15 +40,12 @@ def warn_of_unlisted(spec: FederatedJobSpec, code: Code, workspace: Workspace) -
         texts |= {*strings, *(os.path.join(os.path.dirname(name), text) for text in strings)}  # noqa: PTH118, PTH120
     paths = {os.path.normpath(text) for text in texts if _may_be_path(text)}
     copied = {part for entry in workspace.entries(workspace.data) for part in _with_folders(entry.name)}
-    lacking = [
+    return [
         Path(path).as_posix()
         for path in sorted(paths)
         if not Path(path).anchor and not path.startswith(os.pardir) and not is_left_out(str(home / path))
         if set(matches(home, [path])) - copied
     ]
-    if lacking:
-        remedy = f"if it is no cache and no output, list it: inputs: {json.dumps(lacking, ensure_ascii=False)}"
-        warn(f"warning: your code names {', '.join(lacking)}, which the clients do not get; {remedy}")
 
 
 def _may_be_path(text: str) -> bool:

@@ -1,5 +1,7 @@
 """A script is drafted, checked and packed by reading it. None of these tests runs one."""
 
+import shlex
+
 import pytest
 
 import fedjob
@@ -115,6 +117,19 @@ def test_a_refused_draft_writes_nothing(tmp_path, source, arguments, message):
     assert done.exit_code == 2
     assert message in done.output
     assert not [*tmp_path.rglob("*.yaml")]
+
+
+@pytest.mark.parametrize("reading", ['np.load(f"data/{index}/train.npz")', 'Path(__file__).parent / "data"'])
+def test_a_draft_asks_for_the_inputs_of_a_script_that_names_a_folder(tmp_path, reading):
+    write_files(tmp_path, {"train.py": LOOP + reading, "data/0/train.npz": ""})
+    refused = invoke("init", "--script", "train.py", cwd=tmp_path)
+    assert refused.exit_code == 2
+    assert not (tmp_path / "job.yaml").exists()
+
+    step = shlex.split(refused.output.partition("; add ")[2].partition(";")[0])
+    assert invoke("init", "--script", "train.py", *step, cwd=tmp_path).exit_code == 0
+    assert load_manifest(tmp_path / "job.yaml").spec.inputs == ("data",)
+    assert invoke("init", "--script", "train.py", "--force", "--set", "spec.inputs=[]", cwd=tmp_path).exit_code == 0
 
 
 def test_validate_reads_the_script_without_running_it(tmp_path):
