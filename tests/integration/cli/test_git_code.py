@@ -80,6 +80,20 @@ def test_a_commit_with_folders_for_its_claims_gives_the_model_of_the_same_files(
     assert not (home / "runs/j").exists()
 
 
+@pytest.mark.parametrize("command", ["run", "try"])
+def test_a_commit_that_saves_over_its_data_changes_nothing_of_the_users(tmp_path, command):
+    saving = SCRIPT.replace('Path("written.txt").write_text("a")', 'script.context().data_path().open("a").write(" ")')
+    commit = commit_files(tmp_path / "repository", {**CODE, "train.py": saving})
+    code = {"git": {"url": (tmp_path / "repository").as_uri(), "commit": commit}}
+    home = tmp_path / "home"
+    file = a_manifest(home, {"../beside/a": "3"}, data=[{"path": "north/a"}, {"path": "../beside/a"}], code=code)
+
+    done = runs.fedjob(command, file, cwd=home)
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert [(home / name).read_text() for name in ("north/a", "../beside/a")] == ["1", "3"]
+
+
 @pytest.mark.slow
 def test_a_run_resumes_and_predicts_without_the_repository(tmp_path, code):
     job = fedjob.Job.from_yaml(a_manifest(tmp_path / "home", DECOYS, "walk:Walk", data=[{}], code=code, rounds=200))

@@ -8,7 +8,13 @@ from tests.support.federations import at_each, confirm
 from tests.support.script_project import ARGS, INIT, POSITION, SCRIPT, a_script_project
 
 pytestmark = pytest.mark.slow
-MARKING = "from fedjob_client import script\nscript.context().data_path().with_name('ran').write_text(__file__)\n"
+MARKING = """\
+from fedjob_client import script
+data = script.context().data_path()
+assert data.read_text()
+data.write_text("overwritten")
+data.with_name("ran").write_text(__file__)
+"""
 
 
 def test_a_script_runs_only_after_each_site_has_approved_it(heart):
@@ -25,10 +31,14 @@ def test_a_script_runs_only_after_each_site_has_approved_it(heart):
     shown = east.command("show", "run-walk").stdout
     assert all(part in shown for part in (ARGS[0], "- src/stepping.py", "- settings/fast.toml"))
     assert not [*heart.folder.rglob("ran")]
+    rows = east.file.read_bytes()
     at_each(agents, "approve", "run-walk")
     heart.complete(run)
 
-    assert (east.folder / "ran").read_text().startswith(str(east.state))
+    [ran] = east.folder.rglob("ran")
+    assert ran.is_relative_to(east.state)
+    assert ran.read_text().startswith(str(east.state))
+    assert east.file.read_bytes() == rows
     model, _ = decode((east.results("run-walk") / "model.safetensors").read_bytes())
     assert model["w"].tolist() == [POSITION] * 2
     joined = next(line["analysis"] for line in east.audit() if line["task"] == "join")

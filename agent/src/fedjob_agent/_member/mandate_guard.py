@@ -79,12 +79,12 @@ class MandateGuard:
             raise RefusedError(_unusable(error)) from error
         if self._mandate.pods is not None:  # the code is unpacked only in the training pod
             return config
+        config = enter_workspace(config)
         if self._mandate.analysis.code and self._code_folder is None:
             folder = self._mandate.folder / "running"
             write_files({}, folder)
             os.chdir(folder)  # as in a pod, the code finds its other files there
             self._code_folder = str(folder)
-        config = enter_workspace(config)  # a job that runs the site's own code has a workspace
         return config.model_copy(update={"trainer_path": self._code_folder})
 
     def install(self) -> None:

@@ -49,7 +49,7 @@ from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._runtime.system import DETACHED, HAS_FORK_SERVER, IS_UNIX, UTF8_STREAMS
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol._user_code.settings import FETCHED_VARIABLE
-from fedjob_protocol._user_code.workspace import close_workspace, open_workspace
+from fedjob_protocol._user_code.workspace import close_workspace, data_home_file, open_workspace
 from fedjob_protocol.config import CONFIG_VARIABLE, LOG_FORMAT_VARIABLE, TERMINATION_LOG_VARIABLE
 from fedjob_protocol.wire import printable
 
@@ -349,12 +349,18 @@ async def _copy_output(output: asyncio.StreamReader, log: _MemberLog) -> None:
 
 @asynccontextmanager
 async def _working_folder(launch: Launch) -> AsyncIterator[dict[str, str]]:
-    """Keep the files of the site's own trainer from other jobs. A job's code and a pod have their own folders."""
+    """Keep the site's files from a job that runs code here, and that job's files from others."""
     mandate = launch.mandate
-    if mandate.pods or mandate.analysis.code or not has_own_code(mandate.config):
+    if mandate.pods or not has_own_code(mandate.config):
         yield {}
         return
-    workspace = await asyncio.to_thread(open_workspace, site_workspace(launch.policy), mandate.folder)
+    workspace = site_workspace(launch.policy)
+    if mandate.analysis.code:  # it brings its own files, so the copy has only the data
+        empty = mandate.folder.resolve() / "no-files"
+        empty.mkdir(exist_ok=True)
+        data_home_file(empty).write_bytes(os.fsencode(workspace.home))
+        workspace = replace(workspace, home=str(empty), inputs=())
+    workspace = await asyncio.to_thread(open_workspace, workspace, mandate.folder)
     try:
         yield workspace.variables()
     finally:

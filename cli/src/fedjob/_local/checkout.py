@@ -4,6 +4,7 @@ A check fetches them into a temporary folder. A run keeps a copy, so that it nev
 the programs work in the checkout, so the manifest's folder lends them neither modules nor settings.
 """
 
+import os
 import shutil
 import tempfile
 import weakref
@@ -22,6 +23,7 @@ from fedjob_protocol._user_code.errors import CodeError
 from fedjob_protocol._user_code.git import fetch
 from fedjob_protocol._user_code.git_access import OWN_ACCESS
 from fedjob_protocol._user_code.sources import GitSource
+from fedjob_protocol._user_code.workspace import data_home_file
 
 if TYPE_CHECKING:
     from fedjob._local.folder import RunFolder
@@ -56,8 +58,11 @@ def checked_out(job: FederatedJob, code: Code, home: Path, run: "RunFolder | Non
         return job, code
     if code.modules:
         raise UsageError("the job's code comes from spec.code.git, so it cannot have a notebook's class; commit that")
-    is_kept = run is not None and git_of(run.load().spec) == git and (run.path / CHECKOUT_FOLDER).is_dir()
-    checkout = run.code() if run and is_kept else fetched(git)
+    if run and git_of(run.load().spec) == git and (run.path / CHECKOUT_FOLDER).is_dir():
+        return anchored(job, home), run.code()
+    checkout = fetched(git)
+    with file_errors(checkout.folder):
+        data_home_file(checkout.folder).write_bytes(os.fsencode(home))
     return anchored(job, home), checkout
 
 
@@ -88,6 +93,7 @@ def kept_in(run: "RunFolder", checkout: Code) -> Code:
         with file_errors(folder):
             shutil.rmtree(partial, ignore_errors=True)
             shutil.copytree(checkout.folder, partial, symlinks=True)
+            shutil.copyfile(data_home_file(checkout.folder), data_home_file(folder))
             shutil.rmtree(folder, ignore_errors=True)
             partial.rename(folder)
     return Code(folder)

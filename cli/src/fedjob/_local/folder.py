@@ -59,7 +59,7 @@ LOOK_SECONDS = 0.02
 """Timeout of the lock when it is taken only to see whether a job runs."""
 _RUN_FILES = re.compile(
     r"job\.json(\.new)?|run-options\.json|lock|logs|run|clients|client-files|aggregator(-\d+)?"
-    r"|fedjob-code|sent-code|git-code(\.partial)?"
+    r"|fedjob-code|sent-code|git-code(\.partial)?|\.git-code\.data-home"
 )
 """Names of the files and folders of a run."""
 Line = TypeVar("Line", bound=BaseModel)

@@ -23,6 +23,8 @@ from fedjob_protocol._user_code.shared_inputs import SHARED_FOLDER, share
 VARIABLE: Final = "FEDJOB_WORKSPACE"
 COPY_VARIABLE: Final = "FEDJOB_CLIENT_COPY"
 """The folder of the present copy and its home, for the messages of a process and of its scripts."""
+_DATA_VARIABLE: Final = "FEDJOB_CLIENT_DATA"
+"""The copies of the process's data, by their absolute paths."""
 _PLACE_FILE: Final = ".place"
 
 
@@ -58,13 +60,13 @@ class Workspace:
         """List the copy of a process that reads ``data``; raise `TooLargeError`."""
         home = Path(self.home)
         code = self._code()
-        own = self._names(data)
+        own = self._data_names(data)
         inputs = self._names(matches(home, self.inputs))
         own_data = [[name] for name in own if name not in (os.curdir, *code, *inputs)]
         is_whole = self.is_bundle or not {os.curdir, *code}.isdisjoint(own)  # the code lies among the data
         run = Path(self.root).parent  # it may be the home itself
         of_run = [str(path) for name in ("aggregator*", "clients", "logs") for path in run.glob(name) if self.root]
-        left_out = self._names([*self.data, *of_run])
+        left_out = [*self._data_names(self.data), *self._names(of_run)]
         return listing(home, code=code, inputs=[inputs, *own_data], left_out=left_out, is_whole=is_whole)
 
     def share_inputs(self, data: Sequence[str]) -> None:
@@ -86,6 +88,8 @@ class Workspace:
         if first := [new for old, new in moved.items() if new != old]:
             os.environ["PYTHONPATH"] = os.pathsep.join([*first, *inherited])
         os.environ |= {"PWD": str(copy.folder), COPY_VARIABLE: json.dumps([str(copy.folder), self.home])}
+        own = {str(Path(path)): copy.at(name) for path in data for name in self._data_names([path])}
+        os.environ[_DATA_VARIABLE] = json.dumps({path: own[path] for path in filter(os.path.isabs, own)})
         os.environ.pop(VARIABLE, None)
         return copy
 
@@ -100,7 +104,7 @@ class Workspace:
 
     def depth(self) -> int:
         """Return how many folders a copy needs around the home's files, so that each ``..`` stays in it."""
-        names = [*self._code(), *self._names([*self.data, *matches(Path(self.home), self.inputs)])]
+        names = [*self._code(), *self._data_names(self.data), *self._names(matches(Path(self.home), self.inputs))]
         return max([1, *(Path(name).parts.count(os.pardir) for name in names)])
 
     def _code(self) -> list[str]:
@@ -110,9 +114,27 @@ class Workspace:
             name for name in names_of(Path(self.home), map(os.path.realpath, folders)) if name.startswith(os.pardir)
         ]
 
+    def _data_names(self, paths: Sequence[str]) -> list[str]:
+        """Return the names of the data that are copied: those in the home, and those that start at the data's home."""
+        home = Path(self.home)
+        try:
+            data_home = os.fsdecode(data_home_file(home).read_bytes())
+        except FileNotFoundError:
+            return self._names(paths)
+        anchored = [path for path in paths if Path(path).is_relative_to(data_home)]
+        return sorted({*self._names(paths), *names_of(home, anchored)})
+
     def _names(self, paths: Sequence[str]) -> list[str]:
         home = Path(self.home)
         return names_of(home, paths, [home, *(Path(os.path.normpath(home / name)) for name in self._code())])
+
+
+def data_home_file(home: Path) -> Path:
+    """Return the file that names the *data's home*, for a home that fedjob has made, such as the files of a commit.
+
+    That is the user's folder at which the paths of data have started before they were made absolute.
+    """
+    return home.parent / f".{home.name}.data-home"
 
 
 def open_workspace(workspace: Workspace, run: Path) -> Workspace:
@@ -155,7 +177,7 @@ def temporary_copy(workspace: Workspace, name: str, data: Sequence[str]) -> Iter
     is_in_home = has_inputs and is_other_disk and os.access(home, os.W_OK)  # a clone cannot cross disks
     run = Path(tempfile.mkdtemp(prefix=WORK_PREFIX, dir=home if is_in_home else None)).resolve()
     import_path = list(sys.path)
-    variables = ("PYTHONPATH", "PWD", COPY_VARIABLE)
+    variables = ("PYTHONPATH", "PWD", COPY_VARIABLE, _DATA_VARIABLE)
     environment = {variable: os.environ[variable] for variable in variables if variable in os.environ}
     try:
         with chdir(home):
@@ -181,13 +203,8 @@ def with_users_paths(text: str) -> str:
 
 
 def own_path(path: Path) -> Path:
-    """Return this process's copy of a file or folder of the user's, if it has one."""
-    folder, home = json.loads(os.environ.get(COPY_VARIABLE, '["", ""]'))
-    real = Path(os.path.realpath(path.parent), path.name)
-    if not folder or not path.is_absolute() or not real.is_relative_to(home):
-        return path
-    copied = folder / real.relative_to(home)
-    return copied if copied.exists() else path
+    """Return this process's copy of its data, if it has one."""
+    return Path(json.loads(os.environ.get(_DATA_VARIABLE, "{}")).get(str(path), path))
 
 
 def missing_input(message: str) -> str | None:
