@@ -1,5 +1,6 @@
 """Scripts that call `fully_shard` give the updates of the same script with a whole model, also after a restart."""
 
+import logging
 import runpy
 import shutil
 import sys
@@ -12,7 +13,7 @@ from safetensors.torch import load_file
 
 from fedjob_client._checks.script_restart import check_script_restart
 from fedjob_client._training.training import fitted
-from fedjob_client.errors import ArchitectureError, TensorsLostError, TrainerError
+from fedjob_client.errors import ArchitectureError, ScriptFaultError, TensorsLostError, TrainerError
 from fedjob_protocol.training import TrainingConfig
 from tests.support.repository import ROOT
 from tests.support.runs import Folder, fedjob, write_manifest
@@ -222,6 +223,44 @@ def test_a_loop_that_goes_back_to_its_own_shards_is_refused(start):
     client.base = {name: array + 0.5 for name, array in client.base.items()}
     with pytest.raises(TrainerError, match="has the values of an earlier round"):
         client.train(2)
+
+
+BY_HAND = """\
+import torch
+from torch.distributed.fsdp import fully_shard
+from fedjob_client import script
+
+model = torch.nn.Linear(512, 1024, bias=False)  # so large that the client keeps it on disk
+torch.distributed.init_process_group("gloo")
+fully_shard(model, mesh=torch.distributed.init_device_mesh("cpu", (2,)))
+own = model.weight.detach().clone()
+for epoch in script.rounds(model, keep=[own]):
+    own.copy_(0.2 * {start} + 0.8)
+    model.weight.detach().copy_(own)
+    epoch.report(num_examples=5)
+"""
+
+
+def second_update(client):
+    """Return the update of round 2, after other clients have held the model back."""
+    first = client.train(1).delta["weight"]
+    client.base["weight"] += 0.3 * first
+    return client.train(2).delta["weight"]
+
+
+def test_a_loop_without_an_optimizer_that_keeps_its_own_shards_is_refused(start):
+    client = start(BY_HAND.format(start="own"), torchrunProcesses=2)
+    with pytest.raises(ScriptFaultError, match="loses the global model"):
+        second_update(client)
+
+
+def test_a_right_loop_without_an_optimizer_is_tested_and_keeps_its_result(start, caplog):
+    caplog.set_level(logging.INFO)
+    client = start(BY_HAND.format(start="model.weight.detach()"), torchrunProcesses=2)
+    updates = [second_update(client), client.train(3).delta["weight"]]
+    assert caplog.text.count("repeating the pass") == 1
+    for update in updates:
+        np.testing.assert_allclose(update, 0.8 * (1 - client.base["weight"]), atol=1e-6)
 
 
 RETURN_MEMORY = {"MALLOC_MMAP_THRESHOLD_": "1000000"}

@@ -281,9 +281,9 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
         )
 
     def _suspects(self, change: Change, *, may_follow_restart: bool) -> list[str]:
-        """Return the tensors to test for an own copy. A repetition must not spend privacy, or hold a large model."""
+        """Return the tensors to test for an own copy. A repetition must not spend privacy."""
         last = self._last_end
-        if last is None or not change.end or self.observed.privacy_source or self.ready.model.is_sharded:
+        if last is None or not change.end or self.observed.privacy_source:
             return []
         self._last_end = change.end
         is_testable = last or (may_follow_restart and self._config.clients != 1)  # a pod may serve only one round
@@ -302,7 +302,6 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
                 self.processes.close()
             return end
 
-        self._last_end = None
         after = self.state
         self._stored_files |= self._tensor_files()
         try:
@@ -314,6 +313,7 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
             read_steps(self._step_reader, StepMeter())
         if is_ignored:
             raise ScriptFaultError(MODEL_IGNORED)
+        self._last_end = None
 
     def _tensor_files(self) -> frozenset[str]:
         return frozenset(tensor_file(state) for states in self.state.values() for state in states)
