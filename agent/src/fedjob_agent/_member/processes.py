@@ -23,7 +23,7 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_agent._policy.data_files import data_version
+from fedjob_agent._policy.data_files import data_version, paths_of
 from fedjob_agent._policy.member_refusal import RETRY_TIME, MemberRefusal, refusal_basis, write_refusal
 from fedjob_agent._policy.member_wait import store_wait
 from fedjob_agent._projects.workload import cohorts_part
@@ -49,7 +49,7 @@ from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._runtime.system import DETACHED, HAS_FORK_SERVER, IS_UNIX, UTF8_STREAMS
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol._user_code.settings import FETCHED_VARIABLE
-from fedjob_protocol._user_code.workspace import close_workspace, data_home_file, open_workspace
+from fedjob_protocol._user_code.workspace import Workspace, close_workspace, data_home_file, open_workspace
 from fedjob_protocol.config import CONFIG_VARIABLE, LOG_FORMAT_VARIABLE, TERMINATION_LOG_VARIABLE
 from fedjob_protocol.wire import printable
 
@@ -355,19 +355,37 @@ async def _working_folder(launch: Launch) -> AsyncIterator[dict[str, str]]:
         yield {}
         return
     workspace = site_workspace(launch.policy)
-    if mandate.analysis.code:  # it brings its own files, so the copy has only the data
-        empty = mandate.folder.resolve() / "no-files"
-        empty.mkdir(exist_ok=True)
-        data_home_file(empty).write_bytes(os.fsencode(workspace.home))
-        workspace = replace(workspace, home=str(empty), inputs=())
+    if mandate.analysis.code:
+        workspace = _with_only_data(workspace, mandate.folder)
     workspace = await asyncio.to_thread(open_workspace, workspace, mandate.folder)
     try:
-        yield workspace.variables()
+        has_copy = not mandate.analysis.code or await asyncio.to_thread(_share_data, workspace, launch)
+        yield workspace.variables() if has_copy else {}
     finally:
         try:
             await asyncio.to_thread(close_workspace, workspace)
         except OSError as error:
             _log.warning("job %s: cannot delete the copy in %s: %s", launch.name, workspace.root, error)
+
+
+def _with_only_data(workspace: Workspace, job_folder: Path) -> Workspace:
+    """Return the workspace of a job that brings its own files. A policy has only absolute paths, so all data count."""
+    empty = job_folder.resolve() / "no-files"
+    empty.mkdir(exist_ok=True)
+    data_home_file(empty).write_bytes(os.fsencode(empty.anchor))
+    return Workspace(home=str(empty), data=[str(Path(path).absolute()) for path in workspace.data])
+
+
+def _share_data(workspace: Workspace, launch: Launch) -> bool:
+    """Copy a job's large data, and return whether they fit. A site has no other way to offer them."""
+    entry = launch.policy.data.get(launch.mandate.config.data.name)
+    try:
+        workspace.share_inputs(paths_of(entry) if entry else ())
+    except OSError:
+        problem = "there is no room for a copy of its data, so its code gets the site's own files"
+        _log.warning("job %s: %s; make them read-only for the agent", launch.name, problem)
+        return False
+    return True
 
 
 async def _run_new(launch: Launch, log: _MemberLog, stop: asyncio.Event, variables: dict[str, str]) -> int | None:
