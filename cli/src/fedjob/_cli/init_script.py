@@ -43,8 +43,7 @@ def init_script(file: Path, options: Mapping[str, Any], cluster: "Cluster | None
     """Write the manifest; raise `FedjobError` if the options are wrong, or the script has no rounds."""
     folder = check_new_manifest(file, "quote the script's arguments within --script", force=force)
     command = located_command(options["script"], folder)
-    with file_errors(folder / command.script):
-        use = script_use(Code(folder), command.script)
+    use = script_use(Code(folder), command.script)
     if not use.has_rounds:
         raise UsageError(f"{command.script} calls neither script.rounds nor script.federate", remedy=use.lines_to_add)
     if options["federation"]:

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from fedjob._cluster.client import Cluster
+from fedjob._cluster.client import UNREACHABLE, Cluster
 from fedjob._errors import ClusterError
 from fedjob_operator._adapters.kube.documents import DEPLOYMENTS, LEASES, PODS, Kind
 from fedjob_operator._api.types import Document
@@ -55,6 +55,16 @@ def deployments(cluster: Cluster) -> Visible:
     return Visible(
         [operator for operator in operators.items if watches(operator, cluster.current_namespace)], operators.refusal
     )
+
+
+def readable_deployments(cluster: Cluster) -> list[Document]:
+    """Return the `deployments`, or none if the user may not read them."""
+    try:
+        return deployments(cluster).items
+    except ClusterError as error:
+        if error.reason == UNREACHABLE:
+            raise
+        return []
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,7 +5,6 @@ A new run is compared with the sites' offers. The user's code is packed into an 
 The run keeps that archive, so that it resumes with the approved code even if the user's files have changed.
 """
 
-import hashlib
 import os
 import shutil
 from collections.abc import Mapping
@@ -31,6 +30,7 @@ from fedjob_operator._api.resolve import client_privacy, federation_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.admin_api import HubAccess
+from fedjob_protocol._numerics.tensors import sha256_of
 from fedjob_protocol._runtime.process import reaches_others
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol._user_code.bundle import digest_of, unpacked
@@ -109,8 +109,8 @@ def _initial_digest(settings: LocalSettings) -> str | None:
     if job.status.federation and has_initial_model:
         return job.status.federation.init_from
     file = Path(settings.trainer_path, origin.file)
-    with file_errors(file), file.open("rb") as stream:
-        return f"sha256:{hashlib.file_digest(stream, 'sha256').hexdigest()}"
+    with file_errors(file):
+        return sha256_of(file)
 
 
 def new_link(

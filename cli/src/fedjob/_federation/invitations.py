@@ -47,11 +47,8 @@ def write_invitations(hub: Hub, sites: Sequence[str], folder: Path) -> Iterator[
         if sites.count(site) > 1:
             raise UsageError(f"{site} is named twice; each site needs a name of its own")
     view = hub.view()
-    files = {site: folder / f"{site}.invitation" for site in sites}
     _check_number(view, sites)
-    _check_folder(folder)
-    for file in files.values():
-        _check_replaceable(file, view.id, Invitation)
+    files = _checked_files(folder, sites, view.id, Invitation)
     hub.transport.add_members(sites)
     for site, file in files.items():
         invitation = hub.invite(site)
@@ -65,11 +62,7 @@ def write_current_invitations(hub: Hub, folder: Path) -> Iterator[InvitationFile
     awaited = [site.name for site in view.sites if site.state in (SiteState.LISTED, SiteState.INVITED)]
     if not awaited:
         raise UsageError(f"{view.name} lists no site that has yet to join; name the sites to invite")
-    files = {site: folder / f"{site}.invitation" for site in awaited}
-    _check_folder(folder)
-    for file in files.values():
-        _check_replaceable(file, view.id, Invitation)
-    for site, file in files.items():
+    for site, file in _checked_files(folder, awaited, view.id, Invitation).items():
         invitation = hub.current_invitation(site)
         _write(file, invitation)
         yield InvitationFile(name=site, file=file, expires_at=invitation.expires_at, note=None)
@@ -79,12 +72,7 @@ def write_researcher_invitations(hub: Hub, researchers: Sequence[str], folder: P
     """Invite some researchers. All is checked first, since an invitation voids the one before it."""
     for name in researchers:
         check_name(name, "researcher")
-    view = hub.view()
-    files = {name: folder / f"{name}.invitation" for name in researchers}
-    _check_folder(folder)
-    for file in files.values():
-        _check_replaceable(file, view.id, ResearcherInvitation)
-    for name, file in files.items():
+    for name, file in _checked_files(folder, researchers, hub.view().id, ResearcherInvitation).items():
         invitation = hub.invite_researcher(name)
         _write(file, invitation)
         note = None
@@ -129,13 +117,20 @@ def _check_number(view: FederationView, sites: Sequence[str]) -> None:
         raise UsageError(f"{problem}; invite fewer, or remove some first")
 
 
-def _check_folder(folder: Path) -> None:
+def _checked_files(
+    folder: Path, names: Sequence[str], hub_id: str, kind: type[Invitation | ResearcherInvitation]
+) -> dict[str, Path]:
+    """Return the file for each name's invitation; raise `FedjobError` unless all may be written."""
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         tempfile.TemporaryFile(dir=folder).close()
     except OSError as error:
         message = f"cannot write to {folder}: {error.strerror}; choose another folder with {option('--out')}"
         raise StorageError(message, exit_code=EXIT_USAGE) from error
+    files = {name: folder / f"{name}.invitation" for name in names}
+    for file in files.values():
+        _check_replaceable(file, hub_id, kind)
+    return files
 
 
 def _check_replaceable(file: Path, hub_id: str, kind: type[Invitation | ResearcherInvitation]) -> None:

@@ -13,7 +13,7 @@ from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._user_code.errors import CodeError
-from fedjob_protocol._user_code.requirements import Required, read_requirements, unmet
+from fedjob_protocol._user_code.requirements import Required, read_listed, unmet
 
 FIELD: Final = "spec.code.requirements"
 _SHOWN: Final = 12
@@ -23,7 +23,7 @@ def requirements_of(job: FederatedJob, code: Code) -> tuple[Required, ...]:
     """Return the requirements of a job; raise `ManifestError` if a cluster would refuse their file."""
     name = job.spec.code.requirements if job.spec.code else None
     try:
-        return read_requirements(code.folder, name) if name else ()
+        return tuple(read_listed(code.folder, name).required) if name else ()
     except CodeError as error:
         raise ManifestError([Problem(FIELD, str(error))]) from None
 

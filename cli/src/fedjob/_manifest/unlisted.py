@@ -6,14 +6,13 @@ A library may report such a file in its own words, and code may silently do with
 import ast
 import json
 import os
-import warnings
 from pathlib import Path
 
 from fedjob._local.code import Code
 from fedjob._observer import warn
 from fedjob_operator._api.resolve import scripts_of
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_protocol._user_code.imports import follow_imports
+from fedjob_protocol._user_code.imports import follow_imports, syntax_tree
 from fedjob_protocol._user_code.listing import is_left_out, matches
 from fedjob_protocol._user_code.settings import entry_modules
 from fedjob_protocol._user_code.workspace import Workspace
@@ -53,8 +52,7 @@ def _may_be_path(text: str) -> bool:
 
 
 def _strings(source: bytes) -> set[str]:
-    with warnings.catch_warnings(action="ignore"):  # Python warns of the user's syntax when the code runs
-        nodes = ast.walk(ast.parse(source))
+    nodes = ast.walk(syntax_tree(source))
     return {node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str)}
 
 

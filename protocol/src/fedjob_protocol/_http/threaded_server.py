@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_protocol._runtime.process import ALL_IPV4, BACKLOG, CannotListenError, listen
+from fedjob_protocol._runtime.process import ALL_IPV4, CannotListenError, listen
 
 MAX_CONNECTIONS: Final = 32
 """Without a limit, any peer could exhaust the threads. Closing the oldest connection lets probes get through."""
@@ -18,23 +18,6 @@ POLL_SECONDS: Final = 0.1
 """Longest time that `ThreadedServer.close` waits."""
 BLOCK_BYTES: Final = 1 << 16
 MAX_HEAD_BYTES: Final = 64 << 10
-
-
-def limit_connections(server: Any) -> None:
-    """Make a `socketserver` server close its oldest connection if there are too many, and log no errors of peers."""
-    connections: list[socket.socket] = []
-
-    def admit(connection: socket.socket, _address: object) -> bool:
-        connections.append(connection)
-        connections[:] = [other for other in connections if other.fileno() >= 0]  # a closed socket has -1
-        if len(connections) > MAX_CONNECTIONS:
-            with suppress(OSError):
-                connections.pop(0).shutdown(socket.SHUT_RDWR)
-        return True
-
-    server.socket.listen(BACKLOG)
-    server.verify_request = admit
-    server.handle_error = lambda *_: None
 
 
 class _BindError(CannotListenError, OSError):
@@ -59,13 +42,26 @@ class ThreadedServer(ThreadingHTTPServer):
             failure.errno = getattr(error.__cause__, "errno", None)
             raise failure from error
         self.socket.setblocking(True)
+        self._connections: list[socket.socket] = []
         address = self.socket.getsockname()[:2]
         self.server_address = address
         self.server_name, self.server_port = address
 
+    @override
+    def verify_request(self, request: Any, client_address: object) -> bool:
+        """Close the oldest connection if there are too many."""
+        self._connections = [other for other in (*self._connections, request) if other.fileno() >= 0]  # closed: -1
+        if len(self._connections) > MAX_CONNECTIONS:
+            with suppress(OSError):
+                self._connections.pop(0).shutdown(socket.SHUT_RDWR)
+        return True
+
+    @override
+    def handle_error(self, request: object, client_address: object) -> None:
+        """Log no errors of peers."""
+
     def start(self) -> None:
         """Start serving."""
-        limit_connections(self)
         Thread(target=self.serve_forever, args=(POLL_SECONDS,), daemon=True).start()
 
     def close(self) -> None:

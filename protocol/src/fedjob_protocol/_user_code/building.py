@@ -15,19 +15,19 @@ from fedjob_protocol._user_code.bundle import PACKAGES_FOLDER, Content, bundle_d
 from fedjob_protocol._user_code.errors import CodeError
 from fedjob_protocol._user_code.git_requirements import old_commit_date
 from fedjob_protocol._user_code.indexes import PYPI
-from fedjob_protocol._user_code.installation import bundle_variables, install_bundle
+from fedjob_protocol._user_code.installation import install_bundle
 from fedjob_protocol._user_code.packages.activation import package_variables
 from fedjob_protocol._user_code.packages.dependencies import broken_by, image_packages, packages_in, providers
 from fedjob_protocol._user_code.packages.import_check import ImportFailedError, check_imports
 from fedjob_protocol._user_code.packages.library_imports import Statement, library_imports
-from fedjob_protocol._user_code.packages.lock import MAX_LOCK, lock_text
+from fedjob_protocol._user_code.packages.lock import MAX_LOCK
 from fedjob_protocol._user_code.packages.locking import MAX_NAMED, Locker, excluded_notes
 from fedjob_protocol._user_code.packages.manifest import MANIFEST_FILE, PackageManifest
 from fedjob_protocol._user_code.packages.resolver import Era
 from fedjob_protocol._user_code.packages.uv import Uv, UvError, users_environment
 from fedjob_protocol._user_code.packages.wheelhouse import Wheel, Wheelhouse
 from fedjob_protocol._user_code.requirements import OWN_PACKAGES, check_python, parse_requirements, read_listed, unmet
-from fedjob_protocol._user_code.settings import FETCHED_VARIABLE
+from fedjob_protocol._user_code.settings import FETCHED_VARIABLE, installed_variables
 
 _UNDECLARED_LIMITS: Final = {
     "numpy<2": re.compile(r"numpy\.dtype size changed|using NumPy 1\.x|in (the )?NumPy 2\.0|Numpy is not available"),
@@ -152,7 +152,7 @@ def _with_packages(trial: "_Trial", locker: Locker) -> Built:
 def _try_wheels(
     trial: "_Trial", locker: Locker, wheels: Sequence[Wheel], further: Sequence[str], limits: Sequence[str]
 ) -> Built:
-    lock = lock_text(wheel.line for wheel in wheels)
+    lock = "".join(sorted(f"{wheel.line}\n" for wheel in wheels))
     if len(lock) > MAX_LOCK:
         problem = f"the requirements add {len(wheels)} packages, which are too many for the job's status"
         raise CodeError(Reason.INVALID_REQUIREMENTS, f"{problem}; list fewer, or put some into an image")
@@ -185,7 +185,7 @@ class _Trial:
 
     @property
     def packages(self) -> Path:
-        return Path(bundle_variables(self.scratch / "trial")[PACKAGES_VARIABLE])
+        return Path(installed_variables(str(self.scratch / "trial"))[PACKAGES_VARIABLE])
 
     def imported_packages(self) -> list[str]:
         """Return the image's packages that the code imports. The lock has to keep them working, listed or not."""

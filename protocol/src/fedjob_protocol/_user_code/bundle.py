@@ -122,7 +122,11 @@ def _without_folders(entries: Iterable[tarfile.TarInfo]) -> Iterator[tarfile.Tar
 def _members(source: IO[bytes], code_bytes: int) -> Iterator[tuple[str, tarfile.TarInfo, IO[bytes]]]:
     sizes = {"code": 0, "packages": 0}
     limits = {"code": code_bytes, "packages": MAX_BUNDLE_BYTES - MAX_CODE_BYTES}
-    with _whole(), _Archive(fileobj=source, mode="rb") as archive, tarfile.open(fileobj=archive, mode="r:") as tar:
+    with (
+        damage_reported(),
+        _Archive(fileobj=source, mode="rb") as archive,
+        tarfile.open(fileobj=archive, mode="r:") as tar,
+    ):
         for count, entry in enumerate(_without_folders(archive.entries(tar)), start=1):
             name = entry.name.removeprefix("./")
             is_inside = {"", ".", ".."}.isdisjoint(name.split("/"))  # an absolute path begins with an empty part
@@ -147,7 +151,7 @@ def extract_bundle(path: Path, digest: str, *, code: Path, packages: Path | None
     if (size := path.stat().st_size) > MAX_BUNDLE_BYTES:
         raise ValueError(f"it has {size} bytes, more than {MAX_BUNDLE_BYTES}")
     _check_digest(bundle_digest(path), digest)
-    with _whole(), path.open("rb") as source:
+    with damage_reported(), path.open("rb") as source:
         for name, entry, content in _members(source, MAX_CODE_BYTES):
             folder = packages if is_package_file(name) else code
             if folder is None:
@@ -175,7 +179,7 @@ def digest_of(bundle: bytes) -> str:
 def unpacked(bundle: bytes, digest: str) -> dict[str, bytes]:
     """Return the members of a bundle in memory; raise `ValueError` as `extract_bundle` does."""
     _check_digest(digest_of(bundle), digest)
-    with _whole():
+    with damage_reported():
         return {name: content.read() for name, _, content in _members(io.BytesIO(bundle), MAX_UNPACKED_BYTES)}
 
 
@@ -185,7 +189,8 @@ def _check_digest(found: str, digest: str) -> None:
 
 
 @contextmanager
-def _whole() -> Iterator[None]:
+def damage_reported() -> Iterator[None]:
+    """Raise `ValueError` for each way in which reading a damaged bundle fails."""
     try:
         yield
     except (tarfile.TarError, zlib.error, EOFError, gzip.BadGzipFile) as error:

@@ -1,16 +1,12 @@
 """List the files and the packages of a bundle, for a person who decides whether it may run."""
 
-import gzip
 import hashlib
-import tarfile
-import zlib
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO
 
 from packaging.utils import parse_wheel_filename
 
-from fedjob_protocol._user_code.bundle import PACKAGES_FOLDER, is_package_file, read_bundle
+from fedjob_protocol._user_code.bundle import PACKAGES_FOLDER, damage_reported, is_package_file, read_bundle
 from fedjob_protocol._user_code.packages.manifest import MANIFEST_FILE, MAX_MANIFEST_BYTES, PackageManifest
 
 
@@ -46,33 +42,19 @@ def bundle_contents(bundle: Path) -> Contents:
     sizes = {}
     hashes = {}
     origins = {}
-    with bundle.open("rb") as source:
+    with damage_reported(), bundle.open("rb") as source:
         for name, size, content in read_bundle(source):
             if name in sizes:
                 raise ValueError(f"it has {name!r} twice")
             sizes[name] = size
             if name == f"{PACKAGES_FOLDER}/{MANIFEST_FILE}":
-                origins = PackageManifest.model_validate_json(_read(content, MAX_MANIFEST_BYTES)).origins
+                origins = PackageManifest.model_validate_json(content.read(MAX_MANIFEST_BYTES)).origins
             elif is_package_file(name):
-                hashes[name] = _sha256(content)
+                hashes[name] = hashlib.file_digest(content, "sha256").hexdigest()  # type: ignore[arg-type]  # it has readinto
     packages = [_package(name, sizes[name], sha256, origins) for name, sha256 in sorted(hashes.items())]
     return Contents(
         files={name: size for name, size in sizes.items() if not is_package_file(name)}, packages=(*packages,)
     )
-
-
-def _read(content: IO[bytes], size: int) -> bytes:
-    try:
-        return content.read(size)
-    except (tarfile.TarError, zlib.error, EOFError, gzip.BadGzipFile) as error:
-        raise ValueError(f"it is not a whole tar.gz archive: {error}") from error
-
-
-def _sha256(content: IO[bytes]) -> str:
-    digest = hashlib.sha256()
-    while block := _read(content, 1 << 20):
-        digest.update(block)
-    return digest.hexdigest()
 
 
 def _package(member: str, size: int, sha256: str, origins: dict[str, str]) -> BundledPackage:

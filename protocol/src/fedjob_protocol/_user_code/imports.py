@@ -65,6 +65,9 @@ def follow_imports(
     visited: dict[tuple[str, _Folders], ImportCertainty] = {}
     pending = [(module, ("", *roots), ImportCertainty.CERTAIN) for module in modules]
 
+    def exists(path: str) -> bool:
+        return read(path) is not None
+
     def visit(path: str, folders: _Folders, certainty: ImportCertainty, *, is_main: bool = False) -> None:
         if visited.get((path, folders), 0) < certainty and (source := read(path)) is not None:
             visited[path, folders] = certainty
@@ -82,7 +85,7 @@ def follow_imports(
             visit(f"{package}/__init__.py", folders, ImportCertainty.OPTIONAL)
     while pending:
         name, folders, certainty = pending.pop()
-        files = next(filter(None, (_module_files(read, name, folder) for folder in folders)), [])
+        files = next(filter(None, (module_files(exists, name, folder) for folder in folders)), [])
         for path in files:
             visit(path, folders, certainty)
         if not files:
@@ -90,24 +93,29 @@ def follow_imports(
     return found
 
 
-def _module_files(read: Callable[[str], bytes | None], name: str, place: str) -> list[str]:
+def module_files(exists: Callable[[str], bool], name: str, place: str = "") -> list[str]:
     """Return the files below a folder that importing a name runs. A package wins over a module, as on import."""
     files = []
     for part in name.split("."):
         place = posixpath.join(place, part)
-        if read(f"{place}/__init__.py") is not None:
+        if exists(f"{place}/__init__.py"):
             files.append(f"{place}/__init__.py")
-        elif read(f"{place}.py") is not None:
+        elif exists(f"{place}.py"):
             return [*files, f"{place}.py"]
     return files
+
+
+def syntax_tree(source: bytes, name: str = "<unknown>") -> ast.Module:
+    """Parse the user's code as `ast.parse` does, but leave the warnings to Python, which gives them when it runs."""
+    with warnings.catch_warnings(action="ignore"):
+        return ast.parse(source, name)
 
 
 def _parse(path: str, source: bytes, found: Imported, *, is_main: bool) -> list[tuple[str, ImportCertainty]]:
     """Record a file, and return its imports. A script also runs the body of its ``if __name__ == "__main__"``."""
     found.sources[path] = source
     try:
-        with warnings.catch_warnings(action="ignore"):  # Python warns of the user's syntax when the code runs
-            tree = ast.parse(source, path)
+        tree = syntax_tree(source, path)
         package = path.split("/")[:-1]
         return list(_imports(_AsMain().visit(tree) if is_main else tree, package, ImportCertainty.CERTAIN))
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:

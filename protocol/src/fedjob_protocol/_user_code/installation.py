@@ -35,9 +35,9 @@ from fedjob_protocol._user_code.packages.dependencies import (
     unmet_needs,
 )
 from fedjob_protocol._user_code.packages.manifest import MANIFEST_FILE, PackageManifest
-from fedjob_protocol._user_code.settings import FETCHED_VARIABLE
+from fedjob_protocol._user_code.settings import FETCHED_VARIABLE, installed_variables
 
-__all__ = ["Contents", "bundle_contents", "bundle_variables", "install_bundle", "unfit_wheels"]
+__all__ = ["Contents", "bundle_contents", "install_bundle", "unfit_wheels"]
 
 _MAX_NAMED: Final = 8
 _DAMAGED: Final = (
@@ -51,18 +51,13 @@ _DAMAGED: Final = (
 )
 
 
-def bundle_variables(folder: Path) -> dict[str, str]:
-    """Return the environment variables with which a program uses the bundle that is installed in a folder."""
-    return {FETCHED_VARIABLE: str(folder / "code"), PACKAGES_VARIABLE: str(folder / "packages")}
-
-
 def install_bundle(bundle: Path, digest: str, folder: Path) -> dict[str, str]:
-    """Write a bundle's code and packages below a folder, in place of earlier ones, and return `bundle_variables`.
+    """Write a bundle's code and packages below a folder, in place of earlier ones, and return `installed_variables`.
 
     Raises:
         CodeError: The bundle is damaged or has another digest, or its packages do not fit this image or machine.
     """
-    variables = bundle_variables(folder)
+    variables = installed_variables(str(folder))
     code = Path(variables[FETCHED_VARIABLE])
     packages = Path(variables[PACKAGES_VARIABLE])
     wheels = folder / "wheels"

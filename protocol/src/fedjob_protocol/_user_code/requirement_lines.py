@@ -1,6 +1,6 @@
 """Parse one line of pip's format.
 
-uv never sees a user's line, only the one that `Required.line` writes anew. So a line cannot be read as an option.
+uv never sees a user's line, only the one that a `Required` writes anew. So a line cannot be read as an option.
 """
 
 import re
@@ -43,11 +43,6 @@ class Required:
     @override
     def __str__(self) -> str:
         return f"{with_extras(self.name, self.extras)}{self.versions}"
-
-    @property
-    def line(self) -> str:
-        """The requirement with its hashes."""
-        return " ".join([str(self), *(f"--hash=sha256:{value}" for value in self.hashes)])
 
     def allows(self, version: str) -> bool:
         """Return whether an installed version meets the requirement."""

@@ -23,7 +23,7 @@ from fedjob_protocol._user_code.pyproject import read_project
 from fedjob_protocol._user_code.requirement_lines import Direct, Required, parse_line, split_extras
 from fedjob_protocol._user_code.sources import PATH_RULE, leaves_folder
 
-__all__ = ["OWN_PACKAGES", "Listed", "Required", "read_listed", "read_requirements", "unmet"]
+__all__ = ["OWN_PACKAGES", "Listed", "Required", "read_listed", "unmet"]
 
 MAX_FILE_BYTES: Final = 2 << 20
 OWN_PACKAGES: Final = frozenset(
@@ -72,11 +72,6 @@ def read_listed(folder: Path, name: str, *, ignores_markers: bool = False) -> Li
     else:
         reader.read_lines(name, reader.listed.required)
     return reader.listed
-
-
-def read_requirements(folder: Path, name: str) -> tuple[Required, ...]:
-    """Return those of `read_listed` that come from an index."""
-    return tuple(read_listed(folder, name).required)
 
 
 def parse_requirements(text: str, name: str) -> tuple[Required, ...]:

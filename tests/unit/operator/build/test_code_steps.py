@@ -1,7 +1,6 @@
 """The pods of a job with code from Git, requirements, or data on a claim."""
 
 import json
-from pathlib import Path
 
 import pytest
 
@@ -19,7 +18,7 @@ from fedjob_operator._core.state.context import Platform
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._validation.rules import unsupported_on_cluster
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._user_code.installation import bundle_variables
+from fedjob_protocol._user_code.settings import installed_variables
 from tests.support.builders import CLUSTER, EPOCH, UID, a_job, chain_digest
 
 GIT = {"url": "https://example.org/team", "commit": "a" * 40, "path": "$(HOME)", "secretName": "deploy-key"}
@@ -219,7 +218,7 @@ def finished(job):
 def test_an_aggregator_installs_only_an_algorithm_and_serves_its_model_without_the_bundle():
     job = accepted(strategy={"name": "own:Own"})
     install, aggregator = containers(built(job, PodRole.AGGREGATOR)).values()
-    assert bundle_variables(Path(task_of(install)["target"])).items() <= variables(aggregator).items()
+    assert installed_variables(task_of(install)["target"]).items() <= variables(aggregator).items()
     assert "target" not in task_of(containers(built(accepted(), PodRole.AGGREGATOR))["fedjob-install"])
     assert list(containers(built(finished(job), PodRole.AGGREGATOR))) == ["aggregator"]
 

@@ -4,7 +4,7 @@ import pytest
 
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._user_code.errors import CodeError
-from fedjob_protocol._user_code.requirements import parse_requirements, read_requirements, unmet
+from fedjob_protocol._user_code.requirements import parse_requirements, read_listed, unmet
 
 A, B = "a" * 64, "b" * 64
 TEXT = f"""# Größe
@@ -22,14 +22,14 @@ rich>=13 ; python_version >= "3" \\
 @pytest.mark.parametrize("line_end", ["\n", "\r\n"])
 def test_names_extras_versions_markers_and_hashes_are_read(tmp_path, encoding, line_end):
     (tmp_path / "needs.txt").write_text(TEXT, encoding=encoding, newline=line_end)
-    lines = [required.line for required in read_requirements(tmp_path, "needs.txt")]
-    assert lines == ["hydra-core[a,plots]==1.3.2", f"rich>=13 --hash=sha256:{A} --hash=sha256:{B}"]
+    lines = [(str(required), required.hashes) for required in read_listed(tmp_path, "needs.txt").required]
+    assert lines == [("hydra-core[a,plots]==1.3.2", ()), ("rich>=13", (A, B))]
 
 
 def test_a_file_in_a_code_page_is_refused(tmp_path):
     (tmp_path / "needs.txt").write_text("rich\n# für Plzeň\n", encoding="cp1250")
     with pytest.raises(CodeError, match=r"needs\.txt: line 2 is not in UTF-8; save the file as UTF-8"):
-        read_requirements(tmp_path, "needs.txt")
+        read_listed(tmp_path, "needs.txt")
 
 
 @pytest.mark.parametrize(

@@ -7,10 +7,9 @@ from collections.abc import Mapping
 from enum import Enum, auto
 from typing import Any
 
-from fedjob._cluster.client import UNREACHABLE, Cluster
+from fedjob._cluster.client import Cluster
 from fedjob._cluster.doctor import job_settings
-from fedjob._cluster.operators import deployments
-from fedjob._errors import ClusterError
+from fedjob._cluster.operators import readable_deployments
 from fedjob_operator._api.types import Document, as_object, entries
 
 
@@ -53,13 +52,7 @@ def _name_and_tag(image: str) -> tuple[str, str]:
 
 def default_image(cluster: Cluster) -> Image:
     """Return the kind of the chart's image. The operator's Deployment shows it, if the user may read that."""
-    try:
-        operators = deployments(cluster).items
-    except ClusterError as error:
-        if error.reason == UNREACHABLE:
-            raise
-        return Image.UNKNOWN
-    kinds = set(map(_kind, operators))
+    kinds = set(map(_kind, readable_deployments(cluster)))
     return kinds.pop() if len(kinds) == 1 else Image.UNKNOWN
 
 

@@ -8,7 +8,6 @@ federation's sites get an archive too. The cluster adds the packages, and runs t
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from pathlib import PurePosixPath
 from typing import Final
 
 from fedjob._cluster.client import Cluster
@@ -31,6 +30,7 @@ from fedjob_protocol._policy.script_commands import ScriptCommand
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._user_code.bundle import packed
 from fedjob_protocol._user_code.errors import CodeError
+from fedjob_protocol._user_code.imports import module_files
 from fedjob_protocol._user_code.preparation import SiteFiles
 from fedjob_protocol._user_code.requirement_lines import split_extras
 from fedjob_protocol._user_code.requirements import Required
@@ -256,15 +256,7 @@ def _for_aggregator(job: FederatedJob, code: Code) -> list[str]:
 
 def _module_files(code: Code, module: str) -> list[str]:
     """Return the files of the user's that importing a module runs first. A package wins over a module."""
-    files = []
-    place = PurePosixPath()
-    for part in module.split("."):
-        place /= part
-        if (code.folder / place / "__init__.py").is_file():
-            files.append(f"{place}/__init__.py")
-        elif f"{place}.py" in code.modules or (code.folder / f"{place}.py").is_file():
-            return [*files, f"{place}.py"]
-    return files
+    return module_files(lambda name: name in code.modules or (code.folder / name).is_file(), module)
 
 
 def _trainers(job: FederatedJob) -> Iterator[_Trainer]:

@@ -5,18 +5,17 @@ running script declares that itself.
 """
 
 import ast
-import warnings
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from fedjob._errors import UsageError
+from fedjob._errors import FedjobError, UsageError
 from fedjob._local.code import Code
 from fedjob._observer import warn
 from fedjob_operator._api.resolve import scripts_of
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_protocol._user_code.imports import follow_imports
+from fedjob_protocol._user_code.imports import follow_imports, syntax_tree
 
 _PACKAGE: Final = "fedjob_client.script"
 _FRAMEWORKS: Final = frozenset({"transformers", "trl", "lightning", "pytorch_lightning"})
@@ -64,16 +63,11 @@ class ScriptUse:
 
 
 def script_use(code: Code, script: str) -> ScriptUse:
-    """Read a script in the user's folder; raise `UsageError` if it is not valid Python, or `OSError`."""
-
-    def read(name: str) -> bytes | None:
-        return (code.folder / name).read_bytes() if (code.folder / name).is_file() else None
-
-    imported = follow_imports(read, (), [script])
+    """Read a script in the user's folder; raise `FedjobError` if it is unreadable or not valid Python."""
+    imported = follow_imports(code.read, (), [script])
     for name, error in imported.errors.items():
         raise UsageError(f"{code.folder / name} is not valid Python: {error}")
-    with warnings.catch_warnings(action="ignore"):  # Python warns of the user's syntax when the script runs
-        nodes = [node for source in imported.sources.values() for node in ast.walk(ast.parse(source))]
+    nodes = [node for source in imported.sources.values() for node in ast.walk(syntax_tree(source))]
     calls = [node for node in nodes if isinstance(node, ast.Call)]
     loops = _calls_of("rounds", nodes)
     is_federated = bool(_calls_of("federate", nodes))
@@ -95,7 +89,7 @@ def script_use(code: Code, script: str) -> ScriptUse:
 def warn_of_missing_lines(spec: FederatedJobSpec, code: Code) -> None:
     """Warn of each script that would train to its end without joining a round. A library may make the calls for it."""
     for script in sorted({command.script for command in scripts_of(spec).values()}):
-        with suppress(UsageError, OSError):  # other checks report a file that cannot be used
+        with suppress(FedjobError, OSError):  # other checks report a file that cannot be used
             if not (code.folder / script).is_file():
                 continue
             use = script_use(code, script)

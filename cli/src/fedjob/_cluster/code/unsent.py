@@ -3,7 +3,6 @@
 import ast
 import os
 import shlex
-import warnings
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final
@@ -12,6 +11,7 @@ from fedjob._errors import UsageError
 from fedjob._observer import option, warn
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._policy.script_commands import ScriptCommand
+from fedjob_protocol._user_code.imports import syntax_tree
 from fedjob_protocol._user_code.selection import NAMED_ONLY, Selection, Why
 
 SHOWN: Final = 8
@@ -22,8 +22,7 @@ _WORTH_A_WARNING: Final = frozenset({Why.NOT_PYTHON, Why.NOT_IMPORTED, Why.IGNOR
 def names_in_source(path: Path, source: bytes) -> set[str]:
     """Return the parts of the paths that a file's strings may be; raise `UsageError` if it is not valid Python."""
     try:
-        with warnings.catch_warnings(action="ignore"):  # Python warns of the user's syntax when the code runs
-            tree = ast.parse(source, path.name)
+        tree = syntax_tree(source, path.name)
     except (SyntaxError, ValueError) as error:
         raise UsageError(f"{path} is not valid Python: {error}") from None
     return names_in([node.value for node in ast.walk(tree) if isinstance(node, ast.Constant)])

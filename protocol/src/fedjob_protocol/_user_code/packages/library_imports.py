@@ -5,7 +5,6 @@ The job's own files are only read, since importing one may parse arguments, open
 
 import ast
 import re
-import warnings
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -15,6 +14,7 @@ from typing import Final
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._user_code.bundle import PACKAGES_FOLDER
 from fedjob_protocol._user_code.errors import CodeError, quoted
+from fedjob_protocol._user_code.imports import module_files, syntax_tree
 
 _OUTSIDE_PATH: Final = re.compile(rb"""sys\.path\.(append\(|insert\(\d+,)\s*(["']/|os\.(environ|getenv))""")
 """Adds a folder that the preparing pod may lack, such as one on the volume with the data."""
@@ -77,8 +77,7 @@ class _Reader:
         self.changes_path |= b"sys.path" in source
         self.has_outside_path |= _OUTSIDE_PATH.search(source) is not None
         try:
-            with warnings.catch_warnings(action="ignore"):
-                tree = ast.parse(source)
+            tree = syntax_tree(source)
         except (SyntaxError, ValueError) as error:
             if is_certain:
                 problem = f"the image's Python cannot read {path.relative_to(self.files)}: {quoted(str(error))}"
@@ -134,15 +133,7 @@ class _Reader:
 
 def _files_of(folder: Path, parts: Sequence[str]) -> list[Path]:
     """Return the files that the import of a dotted name runs. Its last part may be a name within a module."""
-    files = []
-    for part in parts:
-        folder /= part
-        module = folder.with_name(f"{part}.py")
-        if (folder / "__init__.py").is_file():
-            files.append(folder / "__init__.py")
-        elif module.is_file():
-            return [*files, module]
-    return files
+    return [folder / name for name in module_files(lambda name: (folder / name).is_file(), ".".join(parts))]
 
 
 def _inner_imports(node: ast.stmt) -> Iterator[ast.stmt]:

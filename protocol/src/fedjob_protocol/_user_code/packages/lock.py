@@ -1,12 +1,6 @@
 """The lock of a job: each package that its bundle adds to the image, in pip's format. The job's status keeps it."""
 
-from collections.abc import Iterable
 from typing import Final
 
 MAX_LOCK: Final = 100_000
 """Longest lock in characters, which is enough for about 500 packages."""
-
-
-def lock_text(lines: Iterable[str]) -> str:
-    """Return the lock with these requirements."""
-    return "".join(f"{line}\n" for line in sorted(lines))
