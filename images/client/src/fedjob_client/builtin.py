@@ -17,11 +17,10 @@ from typing_extensions import override
 
 from fedjob_client._adapter import Adapted, Adapter
 from fedjob_client._cuda.choice import TrainOnGpu, checked_gpu_training, choose_training
-from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._datasets.sparse import is_sparse
 from fedjob_client._instrumentation.sgd import StepSize, needs_sgd
 from fedjob_client._models.cnn import Cnn
-from fedjob_client._models.family import Family
+from fedjob_client._models.family import Family, built_in_model
 from fedjob_client._models.linear import Gram, LinearRegression, gram_pays
 from fedjob_client._models.logistic import FusedGradient, LogisticRegression, kernel_pays
 from fedjob_client._models.model import (
@@ -44,7 +43,7 @@ from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.patients import count_patients, patient_total
-from fedjob_protocol._registry.builtin import MODELS, implementation
+from fedjob_protocol._registry.builtin import MODELS
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Outcome
@@ -69,12 +68,7 @@ def make_model(name: str, parameters: Mapping[str, Any] = MappingProxyType({})) 
         raise SettingsError(f"model.name: {name} is trained by PyTorch, and only in a job with the data set {data_set}")
     if algorithm := model_traits(name).algorithm:
         raise SettingsError(f"model.name: {name} needs the algorithm {algorithm}, and a job with the data set table")
-    make = implementation(name)
-    parameters_class = MODELS[name]
-    settings = read_parameters(parameters_class, parameters, where="model.parameters", error=SettingsError)
-    has_parameters = bool(parameters_class.model_fields)
-    model: Model = make(settings) if has_parameters else make()
-    return model
+    return built_in_model(name, parameters)
 
 
 class BuiltinTrainer(Adapted):

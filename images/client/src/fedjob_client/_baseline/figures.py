@@ -15,6 +15,7 @@ import numpy as np
 
 from fedjob_client._baseline.intervals import Intervals, of_aucs, of_means, of_shares
 from fedjob_client._baseline.outcomes import Outcomes
+from fedjob_client._models.ranking import rightly_ordered_pairs
 from fedjob_client.trainer import Array
 from fedjob_protocol._codes.metric_names import is_loss
 from fedjob_protocol._numerics.patients import (
@@ -143,13 +144,9 @@ def _at_most_one(interval: Interval | None) -> Interval | None:
 def _has_auc(model: Evaluated) -> bool:
     """Return whether the trainer's AUC is that of the scores, and not a mean over batches."""
     scores = model.outcomes.scores
-    is_yes = model.outcomes.y == 1
+    is_yes = np.asarray(model.outcomes.y == 1)
     assert scores is not None
-    negatives = np.sort(scores[~is_yes])
-    positives = scores[is_yes]
-    # Of the pairs of a positive and a negative, this counts the rightly ordered ones twice and ties once.
-    pairs = np.searchsorted(negatives, positives, "left").sum() + np.searchsorted(negatives, positives, "right").sum()
-    auc = pairs / max(2 * len(positives) * len(negatives), 1)
+    auc = rightly_ordered_pairs(scores, is_yes) / max(is_yes.sum() * (~is_yes).sum(), 1)
     return math.isclose(auc, model.metrics["auc"], abs_tol=1e-4)
 
 

@@ -6,8 +6,8 @@ title, and whether its coefficients are shown as ratios.
 """
 
 from abc import abstractmethod
-from collections.abc import Sequence
-from typing import Any, ClassVar
+from collections.abc import Mapping, Sequence
+from typing import Any, ClassVar, cast
 
 import numpy as np
 from typing_extensions import override
@@ -101,9 +101,13 @@ def family_of(model: ModelConfig) -> Family | None:
     """Create a built-in model if it is a regression; raise `SettingsError` if a parameter is wrong."""
     if not model_traits(model.name).is_regression:
         return None
-    family_class = implementation(model.name)
-    settings_class = MODELS[model.name]
-    settings = read_parameters(settings_class, model.parameters, where="model.parameters", error=SettingsError)
-    has_settings = bool(settings_class.model_fields)
-    family: Family = family_class(settings) if has_settings else family_class()
-    return family
+    return cast("Family", built_in_model(model.name, model.parameters))
+
+
+def built_in_model(name: str, parameters: Mapping[str, Any]) -> Model:
+    """Create any built-in model; raise `SettingsError` if a parameter is wrong."""
+    make = implementation(name)
+    settings = read_parameters(MODELS[name], parameters, where="model.parameters", error=SettingsError)
+    has_settings = bool(MODELS[name].model_fields)
+    model: Model = make(settings) if has_settings else make()
+    return model

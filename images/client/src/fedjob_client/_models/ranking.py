@@ -17,7 +17,7 @@ from fedjob_protocol._numerics.patients import (
 from fedjob_protocol._numerics.scores import BINS, LOGIT_RANGE, Bin, ordered_pairs
 
 
-def _rightly_ordered_pairs(probabilities: Array, is_yes: Array) -> float:
+def rightly_ordered_pairs(probabilities: Array, is_yes: Array) -> float:
     """Count the pairs in which the yes has the higher probability; ties count half."""
     negatives = np.sort(probabilities[~is_yes])
     positives = np.sort(probabilities[is_yes])  # searches in order are faster
@@ -47,7 +47,7 @@ def class_metrics(probabilities: Array, y: Array, least: int = 1, patients: Arra
         if has_no:
             by_metric["specificity"].append(float((~says_yes[~is_yes]).mean()))
         if has_yes and has_no:
-            by_metric["auc"].append(_rightly_ordered_pairs(probabilities[:, label], is_yes) / (yes * no))
+            by_metric["auc"].append(rightly_ordered_pairs(probabilities[:, label], is_yes) / (yes * no))
     return {name: sum(values) / len(values) for name, values in by_metric.items() if values}
 
 
@@ -71,7 +71,7 @@ def class_sums(probabilities: Array, y: Array, least: int, patients: Array | Non
     counts = {"yes": is_yes, "no": ~is_yes, "trueYes": is_yes & says_yes, "trueNo": ~is_yes & ~says_yes}
     sums = {name: float(flags.sum()) for name, flags in counts.items()}
     # Bins lose the order of their rows. This term restores it for the pairs within this client.
-    sums["unbinned"] = _rightly_ordered_pairs(chance, is_yes) - ordered_pairs(bins)
+    sums["unbinned"] = rightly_ordered_pairs(chance, is_yes) - ordered_pairs(bins)
     for number in np.unique(bin_of_group).tolist():
         sums[f"n/{number}"] = bins[number].rows
         sums[f"y/{number}"] = bins[number].yes

@@ -23,18 +23,13 @@ from flwr.serverapp.strategy import Strategy
 
 from fedjob_client.data.dataset import seed_everything
 from fedjob_client.flower import _synthetic as made_up
+from fedjob_client.flower._limits import METRIC_FUNCTIONS
 from fedjob_client.flower._synthetic import Model
 from fedjob_client.flower._takeover import Start, identify
 
 OK: Final = common.Status(common.Code.OK, "")
 _RECEIVERS: Final = ""
 """In `Outcome.settings`, the name under which the number of a round's clients is kept."""
-METRIC_FUNCTIONS: Final = (
-    "train_metrics_aggr_fn",
-    "evaluate_metrics_aggr_fn",
-    "fit_metrics_aggregation_fn",
-    "evaluate_metrics_aggregation_fn",
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -213,9 +208,8 @@ class Rehearsal:
         first = self._named(sent[0]) if sent else {}
         is_new_round = batch != self._batch
         if is_new_round:
-            self._compare_round(
-                first
-            )  # if the app's loop aggregates by itself, its result shows only in what it sends next
+            # If the app's loop aggregates by itself, its result shows only in what it sends next.
+            self._compare_round(first)
             self._batch = batch
             self.outcome.rounds += 1
             is_part = first and all(
