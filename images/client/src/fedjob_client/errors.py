@@ -228,12 +228,9 @@ def input_hint(error: BaseException) -> str:
         return f" ({READ_ONLY_INPUT})"
     if isinstance(error, FileNotFoundError | ModuleNotFoundError) and has_code(os.environ):
         return f" ({_UNSENT})"
-    name = missing_input(str(error)) if isinstance(error, OSError) else None
-    return (
-        f" (the process's copy of the job's folder lacks {name}; unless it is a cache, list it in `inputs`)"
-        if name
-        else ""
-    )
+    if isinstance(error, OSError) and (name := missing_input(str(error))):
+        return f" (the process's copy of the job's folder lacks {name}; unless it is a cache, list it in `inputs`)"
+    return ""
 
 
 def explained(error: BaseException) -> str:

@@ -12,7 +12,6 @@ from typing import Any, Final
 from fedjob_client._checks.script_restart import check_script_restart, delta_in_round, halfway
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._program.loading import JobLoader
-from fedjob_client._scripts.trainer import ScriptTrainer
 from fedjob_client._training.wrappers import script_of
 from fedjob_client.errors import SettingsError
 from fedjob_client.settings import trial_settings
@@ -38,7 +37,8 @@ def check_script(
     index = job.config.index
     if options.must_train and _is_zero(delta):
         job.call(index, partial(_check_changes, base, training), step=(2, 0))
-    first = _script(job)
+    first = script_of(job.trainer)
+    assert first is not None
     results: dict[str, Any] = check_script_restart(job, halfway(base, delta), training, options.last_round)
     constants = [name for name in first.ready.model.presets if name in delta and not delta[name].any()]
     if constants:
@@ -58,12 +58,6 @@ def check_buffers(config: ClientConfig, base: Params, training: TrainingConfig) 
             job.call(config.index, lambda job: delta_in_round(job, base, training, 1), step=(1, 0))
         finally:
             job.end_script()
-
-
-def _script(job: Loaded) -> ScriptTrainer:
-    script = script_of(job.trainer)
-    assert script is not None
-    return script
 
 
 def _is_zero(delta: Params) -> bool:

@@ -53,7 +53,6 @@ from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory, load_t
 from fedjob_protocol._privacy.settings import secure_aggregation
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
-from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import SURVEYED, TABLE
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
 
@@ -236,10 +235,8 @@ class TrainerLoader:
             return StateSettings(
                 is_dropped=self._is_host, is_private=self._is_private, stateless=Stateless(context.state_folder)
             )
-        if folder and not is_trainer:
-            folder = folder.with_name(
-                EVALUATOR_FOLDER
-            )  # it would otherwise share the folder of the client with its index
+        if folder and not is_trainer:  # it would otherwise share the folder of the client with its index
+            folder = folder.with_name(EVALUATOR_FOLDER)
         return StateSettings(
             folder=folder,
             is_temporary=is_temporary and is_trainer,
@@ -289,7 +286,8 @@ class TrainerLoader:
         offer = offer_of(config.data)  # the site's conditions for these data
         if isinstance(offer, ExampleOffer) and offer.objection:  # against reading them as our images or texts
             make_for = partial(_without_data_set, make_for, offer.objection)
-        served = self._served_preparation(config)
+        # Only a model server's file tells its kind of data, since the job may call them by a name from a policy.
+        served = self._model.preparation if config.role is Role.SERVER and self._model else None
         if served is None:
             # The constructor raises this if it asks for a table, images or texts. The name of the data would not
             # tell, since a custom trainer may read its own files under any name.
@@ -302,15 +300,6 @@ class TrainerLoader:
         data_set = config.data.name if served is None else served.design.data_set or TABLE
         local_config = config.model_copy(update={"data": context.data})
         return data_part(data_set).surveyed_trainer(data_set, local_config, context, make_for, self._provenance)
-
-    def _served_preparation(self, config: ClientConfig) -> Preparation | None:
-        """Return the preparation in a model server's file; ``None`` for other roles.
-
-        Only the file tells the kind of data, since the job may call them by a name from the sites' policies.
-        """
-        if config.role is Role.SERVER and self._model is not None:
-            return self._model.preparation
-        return None
 
     def _new_trainer(
         self, config: ClientConfig, store: Store, context: ClientContext, meaning: MeaningTracker

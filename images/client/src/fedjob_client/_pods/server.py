@@ -4,6 +4,7 @@ import queue
 import socket
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -187,7 +188,8 @@ class Server:
                 request = parse_request(link.receive())
                 progress.is_cancelled |= isinstance(request, Cancel)
                 self._is_charged.put(isinstance(request, Charged))
-            self._drain_wakes()
+            with suppress(BlockingIOError):
+                self._woken.recv(1024, socket.MSG_DONTWAIT)  # so that the next wait blocks again
             while not self._charges.empty():
                 link.send(self._charges.get())
             if progress.epoch != told_epoch:
@@ -204,12 +206,6 @@ class Server:
 
     def _wake(self) -> None:
         self._waker.send(b".")
-
-    def _drain_wakes(self) -> None:
-        try:
-            self._woken.recv(1024, socket.MSG_DONTWAIT)
-        except BlockingIOError:
-            return
 
 
 def _failure_of(failed: TrainerFailed, error: Exception | None) -> Failure:

@@ -129,13 +129,10 @@ def _blas() -> str:
 
 
 def _cpu() -> str:
-    try:
-        with CPU_INFO.open(encoding="utf-8", errors="replace") as lines:
-            for line in lines:
-                if line.startswith("model name"):
-                    return line.partition(":")[2].strip()
-    except OSError:
-        pass  # not Linux
+    with suppress(OSError), CPU_INFO.open(encoding="utf-8", errors="replace") as lines:  # only Linux has it
+        for line in lines:
+            if line.startswith("model name"):
+                return line.partition(":")[2].strip()
     return platform.processor() or platform.machine()
 
 

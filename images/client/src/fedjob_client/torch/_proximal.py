@@ -8,7 +8,7 @@ cancellation also work in a user's own loop, without any change to it.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 import torch
@@ -138,17 +138,12 @@ def each_step(
     """
     corrected = CorrectedSteps(config.correction, shared) if shared and config.correction is not None else None
     term = ProximalTerm(config.proximal_mu, parameters, corrected)
-    handles = [register_optimizer_step_pre_hook(step_hook(config))]
-    if config.proximal_mu or corrected:
-        handles += [
-            register_optimizer_step_pre_hook(term.before_step),
-            register_optimizer_step_post_hook(term.after_step),
-        ]
-    try:
+    with ExitStack() as hooks:
+        hooks.enter_context(register_optimizer_step_pre_hook(step_hook(config)))
+        if config.proximal_mu or corrected:
+            hooks.enter_context(register_optimizer_step_pre_hook(term.before_step))
+            hooks.enter_context(register_optimizer_step_post_hook(term.after_step))
         yield term
-    finally:
-        for handle in handles:
-            handle.remove()
 
 
 def check_term(*, was_added: bool, was_read: bool, declared: bool | None) -> None:
