@@ -80,13 +80,15 @@ def test_a_commit_with_folders_for_its_claims_gives_the_model_of_the_same_files(
     assert not (home / "runs/j").exists()
 
 
-@pytest.mark.parametrize("command", ["run", "try"])
-def test_a_commit_that_saves_over_its_data_changes_nothing_of_the_users(tmp_path, command):
+@pytest.mark.parametrize(("command", "trainer"), [("run", "train.py"), ("try", "train.py"), ("run", "walk:Saving")])
+def test_a_commit_that_saves_over_its_data_changes_nothing_of_the_users(tmp_path, command, trainer):
     saving = SCRIPT.replace('Path("written.txt").write_text("a")', 'script.context().data_path().open("a").write(" ")')
-    commit = commit_files(tmp_path / "repository", {**CODE, "train.py": saving})
+    a_class = "class Saving(Walk):\n    def __init__(self, context):\n        Path(context.data.path).write_text('0')\n"
+    commit = commit_files(tmp_path / "repository", {**CODE, "train.py": saving, "walk.py": TRAINER + a_class})
     code = {"git": {"url": (tmp_path / "repository").as_uri(), "commit": commit}}
     home = tmp_path / "home"
-    file = a_manifest(home, {"../beside/a": "3"}, data=[{"path": "north/a"}, {"path": "../beside/a"}], code=code)
+    data = [{"path": "north/a"}, {"path": "../beside/a"}]
+    file = a_manifest(home, {"../beside/a": "3"}, trainer, data, code=code)
 
     done = runs.fedjob(command, file, cwd=home)
 

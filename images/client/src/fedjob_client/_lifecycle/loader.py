@@ -51,9 +51,11 @@ from fedjob_client.errors import RefusedError, TrainerError
 from fedjob_client.settings import Settings, set_identity
 from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory, load_trainer, make_trainer
 from fedjob_protocol._privacy.settings import secure_aggregation
+from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._tables.summary import SURVEYED, TABLE
+from fedjob_protocol._user_code.workspace import own_path
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
 
 EVALUATOR_FOLDER: Final = "evaluator"
@@ -259,6 +261,8 @@ class TrainerLoader:
         data = self._data
         if data.partition is not config.data.partition:  # the clients of a host have different parts of the same data
             data = data.model_copy(update={"partition": config.data.partition})
+        if data.path and data.name not in DATA_SETS and (copied := own_path(Path(data.path))) != Path(data.path):
+            data = data.model_copy(update={"path": str(copied)})
         return ClientContext(
             index=config.index,
             name=config.name,
