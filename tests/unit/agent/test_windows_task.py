@@ -11,7 +11,8 @@ from fedjob_client.errors import SettingsError
 
 def task(folder, **variables):
     environment = {"USERDOMAIN": "R&D", "USERNAME": "jörg"} | variables
-    lines = write_task(folder, federation="heart", site="lab", python=r"C:\A & B\python.exe", environment=environment)
+    agent = {"federation": "heart", "site": "lab", "python": r"C:\A & B\python.exe"}
+    lines = write_task(folder, working_folder=folder / "code", environment=environment, **agent)
     return "\n".join(lines)
 
 
@@ -24,6 +25,7 @@ def test_a_task_starts_at_boot_as_the_user_and_has_no_time_limit(tmp_path):
     assert root.findtext(".//{*}ExecutionTimeLimit") == "PT0S"
     assert root.findtext(".//{*}UserId") == "R&D\\jörg"
     assert root.findtext(".//{*}Arguments").endswith(f'--state-dir "{folder}"')
+    assert root.findtext(".//{*}Exec/{*}WorkingDirectory") == str(folder / "code")
     with pytest.raises(SettingsError, match="cannot hold"):
         task(tmp_path / "%TEMP%")
 

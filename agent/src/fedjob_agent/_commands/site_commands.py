@@ -10,7 +10,7 @@ import shutil
 import sys
 from contextlib import nullcontext
 from pathlib import Path
-from typing import Annotated, Final, Literal
+from typing import Annotated, Any, Final, Literal
 
 from cyclopts import App, Parameter
 
@@ -308,13 +308,14 @@ def service(*, run: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions
         folder = where.open()
         if run:
             sys.exit(supervise(folder.state_dir))
-        agent = {"federation": folder.hub.federation, "site": folder.site, "python": sys.executable}
+        agent: dict[str, Any] = {"federation": folder.hub.federation, "site": folder.site, "python": sys.executable}
+        agent |= {"working_folder": Path.cwd(), "environment": os.environ}
         if os.name == "nt":
-            say(*write_task(folder.state_dir, environment=os.environ, **agent))
+            say(*write_task(folder.state_dir, **agent))
         else:
             has_nvidia = shutil.which("nvidia-modprobe") is not None
             user = _owner(folder.enrolment_file)
-            unit = systemd_unit(folder.state_dir, user=user, environment=os.environ, has_nvidia=has_nvidia, **agent)
+            unit = systemd_unit(folder.state_dir, user=user, has_nvidia=has_nvidia, **agent)
             say(*unit.splitlines())
 
 

@@ -21,6 +21,8 @@ After=network-online.target
 
 [Service]
 User={user}
+# The site's own trainers work in copies of this folder. The agent does not start without it.
+WorkingDirectory={working_folder}
 ExecStart={command}
 {variables}# Every user can read a unit. Put passwords into this file instead, as lines NAME=VALUE:
 EnvironmentFile=-{secrets}
@@ -45,6 +47,7 @@ def systemd_unit(
     site: str,
     user: str,
     python: str,
+    working_folder: Path,
     environment: Mapping[str, str],
     has_nvidia: bool = False,
 ) -> str:
@@ -61,6 +64,8 @@ def systemd_unit(
         site=site,
         federation=federation,
         user=_literal(user),
+        # It takes no quotes. Without the slash, a final blank would be lost, and a backslash would continue the line.
+        working_folder=_literal(f"{working_folder}/"),
         command=f"{_quoted(python)} -P -m fedjob_client join --state-dir {folder}",
         variables="".join(variables),
         secrets=_escape_glob(_literal(str(state_dir / ENVIRONMENT_FILE))),

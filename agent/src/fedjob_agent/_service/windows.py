@@ -47,6 +47,7 @@ _TASK: Final = """\
     <Exec>
       <Command>"{python}"</Command>
       <Arguments>{arguments}</Arguments>
+      <WorkingDirectory>{working_folder}</WorkingDirectory>
     </Exec>
   </Actions>
 </Task>
@@ -54,18 +55,19 @@ _TASK: Final = """\
 
 
 def write_task(
-    state_dir: Path, *, federation: str, site: str, python: str, environment: Mapping[str, str]
+    state_dir: Path, *, federation: str, site: str, python: str, working_folder: Path, environment: Mapping[str, str]
 ) -> list[str]:
     """Store the task and its variables, and return the steps to install it; raise `SettingsError` and `OSError`."""
     user = "\\".join(environment[name] for name in ("USERDOMAIN", "USERNAME") if environment.get(name))
     if not environment.get("USERNAME"):
         raise SettingsError("USERNAME is not set; set it to the account that is to run the agent")
-    for text in (str(state_dir), python, user):
+    for text in (str(state_dir), str(working_folder), python, user):
         if "%" in text or not text.isprintable():  # Windows expands %NAME% in a task
             raise SettingsError(f"{quote(text)} has a character that a task cannot hold, such as %; change it")
     words = ["-P", "-m", "fedjob_client", "service", "--run", "--state-dir", str(state_dir)]
-    arguments = escape(subprocess.list2cmdline(words))
-    task = _TASK.format(site=site, federation=federation, user=escape(user), python=escape(python), arguments=arguments)
+    arguments = subprocess.list2cmdline(words)
+    texts = {"user": user, "python": python, "arguments": arguments, "working_folder": str(working_folder)}
+    task = _TASK.format(site=site, federation=federation, **{name: escape(text) for name, text in texts.items()})
     variables = kept_variables(environment)
     write_durably(state_dir / VARIABLES_FILE, [json.dumps(variables, indent=2).encode()])
     write_durably(state_dir / TASK_FILE, [task.encode("utf-16")])
@@ -75,6 +77,7 @@ def write_task(
         f'  schtasks /create /tn {name} /xml "{state_dir / TASK_FILE}" /ru "{user}" /rp *',
         f"  schtasks /run /tn {name}",
         f"Windows asks for the password of {user}, and from then on starts the agent at boot.",
+        f"The agent works in {working_folder}, and does not start without that folder.",
         f"The agent logs to {state_dir / LOG_FILE}",
         f"Put passwords into {state_dir / ENVIRONMENT_FILE}, as lines NAME=VALUE.",
     ]
