@@ -229,9 +229,7 @@ def _settings(analysis: JobScope) -> dict[str, object]:
         "Settings for the data": config.data.parameters,
         "Settings of the model": config.model.parameters,
         "Settings of the algorithm": None if workload_explains_algorithm else config.site_algorithm.parameters,
-        "Values that it expects in the columns": None
-        if config.project
-        else _expected_values(config.privacy or Privacy()),
+        "Values that it expects in the columns": None if config.project else _expected_values(config),
         "Layers that stay at this site": config.model.exclude,
         "It begins with the existing model": analysis.init_from,
         "Other settings": other_settings,
@@ -246,9 +244,7 @@ def _expected_lines(privacy: Privacy) -> Iterator[str]:
             yield f"Expected {name} of {literal(column.name)}: {', '.join(map(literal, values))}"
 
 
-def _expected_values(privacy: Privacy) -> dict[str, object]:
-    expected: dict[str, object] = {}
-    for column in privacy.columns or ():
-        if stated := column.model_dump(exclude={"name"}, exclude_none=True):
-            expected[column.name] = stated
-    return expected
+def _expected_values(config: ClientConfig) -> dict[str, dict[str, object]]:
+    columns = (config.privacy or Privacy()).columns or ()
+    stated = {column.name: column.model_dump(exclude={"name"}, exclude_none=True) for column in columns}
+    return {name: values for name, values in stated.items() if values}

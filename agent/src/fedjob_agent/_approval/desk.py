@@ -97,10 +97,11 @@ class Desk:
         return decision, mandate
 
     def conclude(self, notice: JobNotice) -> Decision | None:
-        """Return the site's answer to a job that has ended; ``None`` unless the site had approved it."""
-        if not self.was_approved(notice):
+        """Return the site's answer to a job that has ended; ``None`` unless the site has approved it."""
+        stored = self._store.read(notice.uid)
+        record = self._updated(stored, notice) if stored else None
+        if record is None or record.approval is None:
             return None
-        record = self._updated(self._store.read(notice.uid), notice)
         return self._decision(record, final_verdict(self._store, record))
 
     def results_folder(self, notice: JobNotice) -> Path:
@@ -122,11 +123,6 @@ class Desk:
         """Return a job's project and researcher, as fields of the audit log."""
         record = self._store.read(notice.uid)
         return {"project": record.project, "researcher": record.researcher} if record else {}
-
-    def was_approved(self, notice: JobNotice) -> bool:
-        """Return whether the site has approved a job's analysis, and not withdrawn that."""
-        record = self._store.read(notice.uid)
-        return record is not None and self._updated(record, notice).approval is not None
 
     def was_read(self, uid: str) -> bool:
         """Return whether a person has read or rejected a job. Further jobs must not make the site forget that."""
@@ -162,13 +158,10 @@ class Desk:
             has_results=not record.clash and has_results(notice, self._store.results_folder(record)),
         )
 
-    def _has_any_result(self, record: JobRecord) -> bool:
-        return not record.clash and has_any_result(self._store.results_folder(record))
-
     def _next_run(self, ended: JobRecord) -> JobRecord:
         """Return the record of a job that is announced after its end: without approvals, and without results."""
         earlier_runs = ended.earlier_runs
-        if self._has_any_result(ended):
+        if not ended.clash and has_any_result(self._store.results_folder(ended)):
             self._keep_own_models(ended)
             earlier_runs += (ended.notice.analysis,)
         last_approval = ended.approval or ended.expired
@@ -178,10 +171,7 @@ class Desk:
     def _keep_own_models(self, ended: JobRecord) -> None:
         """Copy the personal layers and the model that the site has trained alone, which the next run replaces."""
         analysis = self._store.current_analysis(ended.notice)
-        if analysis is None:
-            return
-        has_own_models = analysis.config.model.exclude or analysis.config.baseline
-        if not has_own_models:
+        if analysis is None or not (analysis.config.model.exclude or analysis.config.baseline):
             return
         target = self._store.earlier_state(ended.notice.uid, ended.run)
         for client in (self._folder.state_dir / state_name(analysis.config)).glob("client-*/"):

@@ -22,15 +22,6 @@ class JobEntries:
         self._folder = store.folder
         self._store = store
 
-    def request_fields(self, record: JobRecord) -> dict[str, Any]:
-        """Return who has asked for a project's job."""
-        request = record.notice.request
-        return {
-            "project": record.project,
-            "researcher": record.researcher,
-            "exception": request.exception if request else None,
-        }
-
     def entry(self, record: JobRecord, policy: SitePolicy) -> dict[str, Any]:
         """Return a job's state, the site's verdict, and where its results or its log are."""
         notice = record.notice

@@ -253,7 +253,10 @@ class JobStore:
         """Store the current analysis as it was sent, for a later version may read it. Drop unapproved earlier ones."""
         uid = record.notice.uid
         digest = record.notice.analysis
-        _store(self._analysis_file(uid, digest), content)
+        current = self._analysis_file(uid, digest)
+        if read_content(current) != content:
+            with reporting_write_errors(current):
+                write_durably(current, [content])
         approved = [approval.analysis for approval in record.all_approvals]
         kept = {self._analysis_file(uid, needed) for needed in (digest, *approved, *record.earlier_runs)}
         stored = set(self.folder.job_folder(uid).glob("analysis-*.json"))
@@ -282,12 +285,6 @@ def _parsed(content: bytes) -> tuple[JobScope, str]:
         problem = f"the site's version {__version__} cannot read it ({first_error(error.errors())[:300]})"
         raise RefusedError(f"analysis: {problem}") from None
     return analysis, analysis.digest
-
-
-def _store(file: Path, content: bytes) -> None:
-    if read_content(file) != content:
-        with reporting_write_errors(file):
-            write_durably(file, [content])
 
 
 def _with_name(records: list[JobRecord], name: str) -> list[JobRecord]:

@@ -26,7 +26,7 @@ from fedjob_agent._approval.description import (
 )
 from fedjob_agent._approval.entries import JobEntries
 from fedjob_agent._approval.job_screen import JobScreens, title_of
-from fedjob_agent._approval.records import Approval, JobRecord, JobStore, Reading, confinement_of
+from fedjob_agent._approval.records import Approval, Confinement, JobRecord, JobStore, Reading, confinement_of
 from fedjob_agent._approval.standing import PREFIX, StandingStore
 from fedjob_agent._approval.standing_limits import MEANING, Limits
 from fedjob_agent._approval.waiting_analyses import (
@@ -93,7 +93,8 @@ class Review:
             analysis = self._store.current_analysis(record.notice)
             entry |= {"summary": summary_of(analysis) if analysis else "", "at": record.notice.announced_at.isoformat()}
             if record.project:
-                entry |= self._entries.request_fields(record)
+                exception = record.notice.request.exception if record.notice.request else None
+                entry |= {"project": record.project, "researcher": record.researcher, "exception": exception}
             if earlier_results := self._entries.earlier_results(record):
                 entry["earlierResults"] = earlier_results
             if comparison := self._entries.comparison(record):
@@ -363,7 +364,6 @@ def _usable_columns(mandate: Mandate) -> tuple[str, ...] | None:
 def _as_shown(record: JobRecord, mandate: Mandate | None) -> JobRecord:
     notice = record.notice
     columns = mandate.columns if mandate else None
-    shown = Reading(analysis=notice.analysis, columns=columns, name=notice.name, at=utc_now())
-    if mandate:
-        shown = shown.model_copy(update={"confinement": confinement_of(mandate)})
+    confinement = confinement_of(mandate) if mandate else Confinement.BESIDE_KEY
+    shown = Reading(analysis=notice.analysis, columns=columns, confinement=confinement, name=notice.name, at=utc_now())
     return record.model_copy(update={"shown": shown})

@@ -4,8 +4,6 @@ Secure aggregation hides each site in a total. But the total of A, B, C and D mi
 job's analysis has the names of its sites and its data.
 """
 
-from collections.abc import Iterator
-
 from fedjob_agent._approval.records import JobRecord, JobStore
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.job_scope import JobScope
@@ -17,10 +15,13 @@ def other_rosters(store: JobStore, record: JobRecord, analysis: JobScope) -> lis
     if not secure_aggregation(analysis.config.privacy):
         return []
     jobs_by_difference: dict[tuple[str, ...], list[str]] = {}
-    for name, earlier in _started(store, record):
-        difference = tuple(sorted(set(earlier.sites) ^ set(analysis.sites)))
-        if difference and earlier.config.data.name == analysis.config.data.name:
-            jobs_by_difference.setdefault(difference, []).append(repr(name))
+    records, _ = store.all()
+    for other in records:
+        has_started = other.start is not None and other.notice.uid != record.notice.uid
+        if has_started and (earlier := store.current_analysis(other.notice)):
+            difference = tuple(sorted(set(earlier.sites) ^ set(analysis.sites)))
+            if difference and earlier.config.data.name == analysis.config.data.name:
+                jobs_by_difference.setdefault(difference, []).append(repr(other.notice.name))
     return [_warning(sites, jobs) for sites, jobs in jobs_by_difference.items()]
 
 
@@ -30,12 +31,3 @@ def _warning(sites: tuple[str, ...], jobs: list[str]) -> str:
         f"The sites of {shortened(jobs, 3)} and of this job differ by {shortened(sites, 5)}. Subtracting the totals "
         f"shows the counts and sums of {revealed}; ask there first."
     )
-
-
-def _started(store: JobStore, record: JobRecord) -> Iterator[tuple[str, JobScope]]:
-    """Yield the name and the analysis of each other job that has started at this site."""
-    records, _ = store.all()
-    for other in records:
-        has_started = other.start is not None and other.notice.uid != record.notice.uid
-        if has_started and (analysis := store.current_analysis(other.notice)):
-            yield other.notice.name, analysis

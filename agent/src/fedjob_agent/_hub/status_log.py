@@ -10,6 +10,7 @@ from typing import Final
 
 from fedjob_agent._dialog.exits import DismissedError
 from fedjob_client.errors import ClientError
+from fedjob_protocol._kubernetes.errors import ApiError
 from fedjob_protocol.wire import printable
 
 MAX_TOPICS: Final = 1000
@@ -44,7 +45,7 @@ class StatusLog:
         except DismissedError:  # the site has left the federation, or another agent has taken over: this one must end
             raise
         except Exception as error:  # noqa: BLE001 - nothing that a hub sends may end the agent and its other jobs
-            is_expected = isinstance(error, ClientError | OSError)
+            is_expected = isinstance(error, ClientError | ApiError | OSError)
             self.tell(topic, f"{topic}: {error}", logging.WARNING, with_traceback=not is_expected)
         else:
             self._lines.pop(topic, None)

@@ -95,12 +95,10 @@ async def request(
 ) -> bytes:
     """Send a request, and return the answer's body; raise `HubError`, also if that has more than ``most`` bytes."""
     body = None
-    all_headers: dict[str, str] = {}
     if message is not None:
         body = message.model_dump_json(by_alias=True, exclude_none=True).encode()
-        all_headers["Content-Type"] = "application/json"
-    all_headers.update(headers or {})
-    async with _response(session, route, method, path, all_headers, body) as response:
+        headers = {"Content-Type": "application/json", **(headers or {})}
+    async with _response(session, route, method, path, headers or {}, body) as response:
         return await _read(response, most)
 
 

@@ -8,7 +8,6 @@ A view is parsed JSON, whose kind shows in its keys. ``sum`` or ``party`` marks 
 """
 
 import json
-import re
 from collections.abc import Mapping
 from dataclasses import replace
 from http import HTTPStatus
@@ -43,12 +42,7 @@ _NOT_COPIED: Final = frozenset({"summary", "blank", "sums", "masked", "seed"})
 """Fields that are large or secret."""
 
 
-def _pattern_of(route: str) -> re.Pattern[str]:
-    pattern, _, _ = compile_path(route)
-    return pattern
-
-
-_PATTERNS: Final = {_pattern_of(route): task for route, task in _TASKS.items()}
+_PATTERNS: Final = {compile_path(route)[0]: task for route, task in _TASKS.items()}
 
 
 def described(
@@ -60,7 +54,7 @@ def described(
     about = replace(_task_of(request, view, job), told=told)
     if answer.status >= HTTPStatus.BAD_REQUEST:
         return _problem(about, request, view)
-    has_no_figures = view.keys() <= ClientAnswer.model_fields.keys()
+    has_no_figures = "sum" in view or view.keys() <= ClientAnswer.model_fields.keys()
     if view.get("reason") and has_no_figures:
         return about.failing(view["reason"], view.get("message") or "")
     if "sum" in view:
@@ -86,16 +80,13 @@ def undelivered(answer: MemberAnswer, cause: str) -> MemberAnswer:
     """Return a short answer that says why another one cannot be delivered, in the form that the operator expects."""
     view = _fields(answer.body)
     failure = {"reason": Reason.TRANSFER_FAILED, "message": cause[:MAX_MESSAGE]}
-    kept: dict[str, Any]
     if clients := _answering_clients(view):
-        kept = {"purpose": view["purpose"], "round": view["round"], "state": TaskState.FAILED}
-        return answer.model_copy(update={"body": json.dumps(kept | {"answers": dict.fromkeys(clients, failure)})})
+        step = {"purpose": view["purpose"], "round": view["round"], "state": TaskState.FAILED}
+        return answer.model_copy(update={"body": json.dumps(step | {"answers": dict.fromkeys(clients, failure)})})
     if "sum" in view:
-        kept = {"sum": view["sum"]}
-    else:
-        problem = Refusal(ErrorCode.UNAVAILABLE, f"{Reason.TRANSFER_FAILED}: {cause}").problem()
-        return answer.model_copy(update={"status": problem.status, "body": problem.model_dump_json()})
-    return answer.model_copy(update={"body": json.dumps(kept | failure)})
+        return answer.model_copy(update={"body": json.dumps({"sum": view["sum"], **failure})})
+    problem = Refusal(ErrorCode.UNAVAILABLE, f"{Reason.TRANSFER_FAILED}: {cause}").problem()
+    return answer.model_copy(update={"status": problem.status, "body": problem.model_dump_json()})
 
 
 def _answering_clients(view: Mapping[str, Any]) -> Any:
@@ -169,8 +160,6 @@ def _problem(about: Outgoing, request: MemberRequest, view: Mapping[str, Any]) -
 
 def _of_party(about: Outgoing, view: Mapping[str, Any], proofs: Mapping[str, Proof]) -> Outgoing:
     """Describe an answer within a secure sum. Only a masked value or a seed counts as data that is sent."""
-    if view.get("reason"):
-        return about.failing(view["reason"], view.get("message") or "")
     masked_base64 = view.get("masked") or ""
     seed_hex = view.get("seed") or ""
     masked_bytes = len(masked_base64.rstrip("=")) * 3 // 4

@@ -77,7 +77,7 @@ class GuardedWork(Work):
         self._admit(job, task, model)
         self._work.progress = self.progress
         answer = self._work.compute(job, task, model)
-        self._check_cohort()
+        self._guard.gate.check_cohort()  # a patient may have withdrawn from the project meanwhile
         return answer
 
     @override
@@ -88,7 +88,7 @@ class GuardedWork(Work):
 
         def answer(query: Query) -> Sums:
             sums = respondent.answer(query)
-            self._check_cohort()
+            self._guard.gate.check_cohort()
             return sums
 
         return replace(respondent, answer=answer)
@@ -97,7 +97,3 @@ class GuardedWork(Work):
         self._guard.gate.admit(task)
         self._guard.check_model(job.trainer, task, model)
         self._guard.pending_rows.commit()
-
-    def _check_cohort(self) -> None:
-        """Keep an answer back if a patient has withdrawn from the project while it was computed."""
-        self._guard.gate.check_cohort()

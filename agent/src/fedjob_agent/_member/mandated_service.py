@@ -53,7 +53,7 @@ class MandatedService(MemberService):
         assert settings.state_dir is not None
         self.guard = MandateGuard(mandate, settings.state_dir)
         self._reporter = RefusalReporter(mandate, settings.site)
-        self._trains_in_pod = mandate.pods is not None
+        self._mandate = mandate
         self._pod: TrainingPod | None = None
         """Set by the first assignment."""
         self._pod_work: Callable[[StepTask], Work] | None = None
@@ -80,7 +80,7 @@ class MandatedService(MemberService):
     @override
     async def _loaded_job(self, config: ClientConfig) -> Loaded:
         """Load the job. A pod's queue may take hours, so this raises ``unavailable`` meanwhile."""
-        if not self._trains_in_pod:
+        if self._mandate.pods is None:
             return await super()._loaded_job(config)
         loading = self._loading = self._loading or asyncio.create_task(super()._loaded_job(config))
         await asyncio.wait([loading], timeout=POD_SECONDS)
@@ -97,7 +97,7 @@ class MandatedService(MemberService):
         only with its first task, since another site may still refuse it. A training enters it at once, because it
         announces its number of rows.
         """
-        if self._trains_in_pod:
+        if self._mandate.pods:
             return self._load_in_pod(config)
         self.guard.install()
         if config.traits.trains:
@@ -112,9 +112,9 @@ class MandatedService(MemberService):
         from fedjob_agent._member.pod_loading import load_in_pod, pod_of  # noqa: PLC0415
         from fedjob_agent._pods.work import pod_work  # noqa: PLC0415
 
-        self._pod = self._pod or pod_of(self.settings)
+        self._pod = self._pod or pod_of(self._mandate)
         self._pod_work = partial(pod_work, self._pod, self.settings.site, self.recorder)
-        return load_in_pod(config, self.settings, self._pod)
+        return load_in_pod(config, self.settings, self._mandate, self._pod)
 
     @override
     def _refused(self, error: ClientError, why: str) -> Refusal:

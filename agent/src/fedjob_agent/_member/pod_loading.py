@@ -19,7 +19,7 @@ from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._pods.messages import Load
 from fedjob_client._pods.state import StoredState
 from fedjob_client._policy.examples import ExampleOffer
-from fedjob_client._policy.job_policy import mandate_of
+from fedjob_client._policy.mandate import Mandate
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._tasks.training import open_ledgers
 from fedjob_client._training.personal import Store
@@ -31,19 +31,17 @@ from fedjob_protocol._records.model_signature import Meaning
 from fedjob_protocol.config import ClientConfig, DataConfig
 
 
-def pod_of(settings: Settings) -> TrainingPod:
+def pod_of(mandate: Mandate) -> TrainingPod:
     """Return the pod of a member's job, which has not started yet; raise `ClientError`."""
-    mandate = mandate_of(settings.site)
-    assert mandate is not None
     return TrainingPod(mandate, launcher_for(mandate, os.environ))
 
 
-def load_in_pod(config: ClientConfig, settings: Settings, pod: TrainingPod) -> Loaded:
+def load_in_pod(config: ClientConfig, settings: Settings, mandate: Mandate, pod: TrainingPod) -> Loaded:
     """Start a job's pod, and return the member's side of the job. This waits without a limit; raises `ClientError`."""
     loader = _MemberLoader(config, settings, pod)
     folder = loader.state_folder(config)
     assert folder is not None
-    pod.load(_request(config, settings), StoredState(folder))
+    pod.load(_request(config, settings, mandate), StoredState(folder))
     try:
         loaded = loader.load(config)
         loaded.meaning = _ToldMeaning(pod)
@@ -55,10 +53,8 @@ def load_in_pod(config: ClientConfig, settings: Settings, pod: TrainingPod) -> L
     return loaded
 
 
-def _request(config: ClientConfig, settings: Settings) -> Load:
+def _request(config: ClientConfig, settings: Settings, mandate: Mandate) -> Load:
     """Return all that the pod learns of the site: the path and the rules of one data set."""
-    mandate = mandate_of(settings.site)
-    assert mandate is not None
     offer = offer_of(config.data)
     device = device_in_pod(config.device, mandate.analysis.gpus or 0)
     return Load(

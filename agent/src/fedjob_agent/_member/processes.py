@@ -179,19 +179,15 @@ class Members:
             return {VISIBLE_VARIABLE: ""}
         if not config.traits.trains or os.environ.get(GPUS_VARIABLE) == ALL_VISIBLE:
             return {}
-        if asked := launch.mandate.analysis.gpus:
-            return await self._take_asked_gpus(launch, asked)
-        needed = gpus_needed(requested_gpus(), config.torchrun_processes, config.nodes)
+        asked = launch.mandate.analysis.gpus
+        needed = gpus_needed(asked or requested_gpus(), config.torchrun_processes, config.nodes)
         gpus = await self._gpus.take(launch.mandate.folder, needed)
-        if len(gpus) < len(await self._gpus.all()):
-            _log.info("job %s: its client gets GPU %s; for more, set %s", launch.name, ",".join(gpus), GPUS_VARIABLE)
-        return showing_only(gpus)
-
-    async def _take_asked_gpus(self, launch: Launch, asked: int) -> dict[str, str]:
-        """Give a member the job's ``gpus``, or as many as there are. With none, the job's ``device`` decides."""
-        config = launch.mandate.config
-        needed = gpus_needed(asked, config.torchrun_processes, config.nodes)
-        gpus = await self._gpus.take(launch.mandate.folder, needed)
+        if not asked:
+            if len(gpus) < len(await self._gpus.all()):
+                given = ",".join(gpus)
+                _log.info("job %s: its client gets GPU %s; for more, set %s", launch.name, given, GPUS_VARIABLE)
+            return showing_only(gpus)
+        # It gets as many as there are. With none, the job's `device` decides.
         if len(gpus) < asked * (config.nodes or 1):
             wanted = f"{asked} on each of {config.nodes} nodes" if config.nodes else asked
             _log.warning("job %s: it has gpus: %s, but its client gets %d", launch.name, wanted, len(gpus))
@@ -323,8 +319,7 @@ class _MemberProcess(asyncio.SubprocessProtocol):
 async def _run_forked(
     forks: ForkServer, launch: Launch, log: _MemberLog, stop: asyncio.Event, variables: dict[str, str]
 ) -> int | None:
-    arguments, environment = _prepare(launch)
-    environment |= variables
+    arguments, environment = _prepare(launch, variables)
     invocation = Invocation(name="member", module=MODULE, arguments=arguments, environment=environment, folder=".")
     member = await forks.start(invocation, errors=None)
     exited = asyncio.create_task(member.wait())
@@ -389,8 +384,7 @@ def _share_data(workspace: Workspace, launch: Launch) -> bool:
 
 
 async def _run_new(launch: Launch, log: _MemberLog, stop: asyncio.Event, variables: dict[str, str]) -> int | None:
-    arguments, environment = _prepare(launch)
-    environment |= variables
+    arguments, environment = _prepare(launch, variables)
     command = [sys.executable, "-P", "-m", MODULE, *arguments]
     process, child = await asyncio.get_running_loop().subprocess_exec(
         lambda: _MemberProcess(log), *command, stderr=asyncio.subprocess.STDOUT, env=environment, **DETACHED
@@ -421,7 +415,7 @@ def _terminate(process: asyncio.SubprocessTransport) -> None:
         stdin.write(STOP_REQUEST)
 
 
-def _prepare(launch: Launch) -> tuple[list[str], dict[str, str]]:
+def _prepare(launch: Launch, variables: Mapping[str, str]) -> tuple[list[str], dict[str, str]]:
     """Write a member's files; return its arguments and environment."""
     mandate = _write_mandate(launch.mandate)
     arguments = list(launch.options)
@@ -434,7 +428,7 @@ def _prepare(launch: Launch) -> tuple[list[str], dict[str, str]]:
         PASS_VARIABLE: launch.member_pass,
         LIFELINE_VARIABLE: LIFELINE_ON_STDIN,
     }
-    return arguments, {**_inherited_environment(), **for_member}
+    return arguments, {**_inherited_environment(), **for_member, **variables}
 
 
 def _inherited_environment() -> dict[str, str]:

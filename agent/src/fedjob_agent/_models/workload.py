@@ -107,7 +107,5 @@ def predict_of(job: ClientConfig) -> WorkloadPredict:
 
 def site_formats() -> dict[str, ModelWriter]:
     """Return the writers of all workloads by the name of their format."""
-    formats: dict[str, ModelWriter] = {}
-    for export in all_parts("site_export", WorkloadSiteExport):
-        formats.update(export.formats)
-    return formats
+    exports = all_parts("site_export", WorkloadSiteExport)
+    return {name: writer for export in exports for name, writer in export.formats.items()}

@@ -55,7 +55,9 @@ def error_of(failure: Failure, *, tells_words: bool, libraries: Collection[str])
         problem = f"it imports {shortened(missing, 10)}, which the image of the training pod lacks"
         return RefusedError(f"code: {problem}; list it in code.requirements, or name an image that has it")
     if failure.reason == Reason.NON_FINITE_UPDATE:
-        return _non_finite(failure)
+        error = NonFiniteError(failure.message)  # without the pod's public words
+        error.step = failure.step  # only the member knows whether it may leave
+        return error
     type_name = failure.type_name if _TYPE_NAME.fullmatch(failure.type_name) else "Exception"
     public = (tells_words and failure.public) or f"{type_name} in the training pod; {SEE_LOG}"
     if failure.reason == Reason.REFUSED_BY_SITE:
@@ -64,13 +66,6 @@ def error_of(failure: Failure, *, tells_words: bool, libraries: Collection[str])
         return ColumnError(failure.message, public)
     reason = Reason(failure.reason) if failure.reason in _OF_TRAINERS else Reason.TRAINER_ERROR
     return pod_error(reason, failure.message, public)
-
-
-def _non_finite(failure: Failure) -> NonFiniteError:
-    """Return the error without the pod's public words: only the member knows whether the step may leave."""
-    error = NonFiniteError(failure.message)
-    error.step = failure.step
-    return error
 
 
 def invalid_answer(problem: object) -> PodError:

@@ -235,14 +235,10 @@ def with_named_data(site: SitePolicy, paths: Mapping[str, str]) -> SitePolicy:
     return site.model_copy(update={"data": {**site.data, **named}})
 
 
-def _files(entry: SiteData) -> list[Path]:
-    return [Path(path).resolve() for path in paths_of(entry)]
-
-
 def _share_files(first: SiteData, second: SiteData) -> bool:
     """Return whether a path of one entry equals or contains a path of the other."""
-    pairs = product(_files(first), _files(second))
-    return any(one.is_relative_to(other) or other.is_relative_to(one) for one, other in pairs)
+    files = ([Path(path).resolve() for path in paths_of(entry)] for entry in (first, second))
+    return any(one.is_relative_to(other) or other.is_relative_to(one) for one, other in product(*files))
 
 
 def _resolved(site: SitePolicy, name: str, file: Path) -> SiteData:

@@ -313,7 +313,8 @@ class ProjectReview:
             sections += section("Why it is paused, and the risk of going on", pause_lines(reading.pause))
         if record.is_amendment and record.approved and record.proposed:
             lines = list(changes(record.approved, record.proposed))
-            lines += [f"{name} was removed, and would return" for name in _returning(record)]
+            returning = filter(record.is_removed, record.proposed.researchers)
+            lines += [f"{name} was removed, and would return" for name in returning]
             lines.append(
                 "If you disagree, do not approve it, and tell the coordinator. Rejecting ends the whole project."
             )
@@ -349,8 +350,3 @@ def lists_new_analyses(record: ProjectRecord) -> bool:
 
 def _awaits_person(record: ProjectRecord, reading: ProjectReading) -> bool:
     return record.approval is None or record.is_amendment or record.is_freezing or reading.pause is not None
-
-
-def _returning(record: ProjectRecord) -> list[str]:
-    """Return the removed researchers whom an amendment lists."""
-    return list(filter(record.is_removed, record.proposed.researchers)) if record.proposed else []

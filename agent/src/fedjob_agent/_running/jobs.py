@@ -166,7 +166,7 @@ class SiteJobs:
             if bundle := self._bundles.lacking(job, policy):
                 review.unfetched.append((job, bundle))
         else:
-            decision = _refusal(job, INVALID_POLICY)
+            decision = Decision(verdict=Verdict.REFUSED, analysis=job.analysis, keys=job.keys, message=INVALID_POLICY)
             mandate = None
         review.decisions[job.uid] = self._audited(job, decision)
         level = logging.WARNING if decision.verdict is Verdict.REFUSED else logging.INFO
@@ -200,24 +200,19 @@ class SiteJobs:
             if settled.decision:
                 review.decisions[job.uid] = settled.decision
             return
-        self._conclude(job, review)
-        if all(waiting is not job for waiting, _ in review.uncollected):
-            self._settled[job.uid] = _Settled(job, version, review.decisions.get(job.uid))
-
-    def _conclude(self, job: JobNotice, review: JobsReview) -> None:
         was_logged = job.uid in self._status  # otherwise each start of the agent would log all old jobs
         if was_logged:
             end = "is complete" if job.state is JobState.COMPLETE else "has failed"
             if job.state is JobState.FAILED and job.message:
                 end += f"; the hub says: {job.message}"
             self._status.tell(job.uid, f"job {job.name} {end}")
-        decision = self._desk.conclude(job)
-        if decision is None:  # the site had not approved it
-            return
-        if decision.has_results or decision.verdict is Verdict.REFUSED:
+        decision = self._desk.conclude(job)  # none unless the site had approved it
+        if decision and (decision.has_results or decision.verdict is Verdict.REFUSED):
             review.decisions[job.uid] = self._audited(job, decision)
-        if job.state is JobState.COMPLETE and not decision.has_results:
+        if decision and job.state is JobState.COMPLETE and not decision.has_results:
             review.uncollected.append((job, self._desk.results_folder(job)))
+        else:
+            self._settled[job.uid] = _Settled(job, version, review.decisions.get(job.uid))
 
     def _audited(self, job: JobNotice, decision: Decision) -> Decision:
         """Write a decision to the audit log unless it repeats the last one, and return it."""
@@ -264,10 +259,7 @@ class SiteJobs:
             "--device": enrolment.device,
             "--threads": enrolment.threads,
         }
-        options = []
-        for option, value in values.items():
-            if value:
-                options += [option, str(value)]
+        options = [word for option, value in values.items() if value for word in (option, str(value))]
         if enrolment.insecure:
             options.append("--insecure")
         current_key, *_ = OwnKey(folder).candidates()
@@ -286,7 +278,3 @@ def close_jobs(folder: AgentFolder) -> None:
     """Delete all files that only unfinished jobs need."""
     for file in (*folder.state_dir.glob(f"{STATE_PREFIX}*/{UPDATE_FILE}*"), *folder.jobs.glob(f"*/{MANDATE_FILE}")):
         file.unlink(missing_ok=True)
-
-
-def _refusal(job: JobNotice, message: str) -> Decision:
-    return Decision(verdict=Verdict.REFUSED, analysis=job.analysis, keys=job.keys, message=message)

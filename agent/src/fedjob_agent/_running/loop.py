@@ -168,10 +168,9 @@ class Agent:
             delete_ended(self._folder, self._deletions)
             _log.info("this site has left the federation, so its agent stops")
             return
-        with suppress(ClientError, TimeoutError):
-            async with asyncio.timeout(FAREWELL_SECONDS):
-                farewell = self._poll_message().model_copy(update={"is_stopping": True})
-                await self._poll(farewell, seconds=0)
+        with suppress(ClientError):
+            farewell = self._poll_message().model_copy(update={"is_stopping": True})
+            await _at_most(FAREWELL_SECONDS, self._poll(farewell, seconds=0))
 
     async def _repeat(self, topic: str, step: Callable[[], Awaitable[None]]) -> None:
         failures = 0
@@ -307,9 +306,7 @@ class Agent:
         await asyncio.to_thread(self._desk.receive, job, analysis)
 
     async def _watch(self) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(WATCH_SECONDS):
-                await self._wake.wait()
+        await _at_most(WATCH_SECONDS, self._wake.wait())
         if self._wake.is_set():
             await self._reconsider()
         elif (stamp := self._file_stamp()) != self._stamp:
@@ -367,10 +364,12 @@ class Agent:
         self._enrolment = enrolment
         with self._status.attempt(NO_POLICY):
             policy = self._current_policy()
-        if policy is not None and policy != self._policy:
-            _log.info("applying the policy in %s", self._folder.policy_file)
         if policy is not None:
-            self._log_absent_files(policy)
+            if policy != self._policy:
+                _log.info("applying the policy in %s", self._folder.policy_file)
+            with self._status.attempt("jobs that need an absent file are refused"):
+                if problems := absent_paths(policy):
+                    raise ClientError("; ".join(problems.values()))
         record = self._folder.key_record()
         self._has_consent = policy is not None and has_consent(self._folder, policy)
         self._policy = policy
@@ -391,16 +390,9 @@ class Agent:
         self._policy_stamp = stamp
         return self._folder.policy()
 
-    def _log_absent_files(self, policy: SitePolicy) -> None:
-        with self._status.attempt("jobs that need an absent file are refused"):
-            if problems := absent_paths(policy):
-                raise ClientError("; ".join(problems.values()))
-
     async def _publish(self) -> None:
         """Send the offer after a change of the policy, and after a change of the files if that changes the offer."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(DATA_SECONDS):
-                await self._until(self._has_unpublished_policy)
+        await _at_most(DATA_SECONDS, self._until(self._has_unpublished_policy))
         if (policy := self._policy) is None:
             return
         if self._snapshot is None or await _is_outdated(self._snapshot, policy):
@@ -487,9 +479,7 @@ class Agent:
         await asyncio.to_thread(maps.write, CODE_MAP, code)  # first, since the status refers to it
         await asyncio.to_thread(maps.write, STATUS_MAP, status)
         await asyncio.sleep(1)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(REPORT_SECONDS):
-                await self._reviewed.wait()
+        await _at_most(REPORT_SECONDS, self._reviewed.wait())
 
     async def _refresh(self, refresh: Refresh) -> None:
         await asyncio.sleep(REFRESH_SECONDS)
@@ -507,14 +497,18 @@ class Agent:
     async def _sweep(self, sweeper: Sweeper) -> None:
         self._member_ended.clear()
         await sweeper.sweep(lambda: self._members.running)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(SWEEP_SECONDS):
-                await self._member_ended.wait()
+        await _at_most(SWEEP_SECONDS, self._member_ended.wait())
 
     async def _fetch_file(self, job: JobNotice, file: JobFile, download: RangeDownload) -> None:
         largest_file = max(listed.size for listed in job.files)
         self._folder.check_room(2 * largest_file - download.kept_bytes)  # the rest, and as much for further jobs
         await self._link.fetch(routes.SITE_FILE_PATH.format(job=job.uid, file=file), download)
+
+
+async def _at_most(seconds: float, work: Awaitable[object]) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await work
 
 
 async def _is_outdated(snapshot: OfferSnapshot, policy: SitePolicy) -> bool:

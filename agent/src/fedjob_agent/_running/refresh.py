@@ -12,8 +12,6 @@ from fedjob_agent._pods.kubernetes.api import NamespaceApi
 from fedjob_agent._pods.kubernetes.documents import AgentPod
 from fedjob_agent._state.declared import decisions_file
 from fedjob_client._policy.pod_settings import read_pod_settings
-from fedjob_client.errors import ClientError
-from fedjob_protocol._kubernetes.errors import ApiError
 from fedjob_protocol._runtime.process import utc_now
 
 SETTINGS_MAP: Final = "agent"
@@ -40,11 +38,8 @@ class Refresh:
         return cls(NamespaceApi(settings.service_account, environment), file, AgentPod.of(environment).name)
 
     def look(self) -> None:
-        """Ask for an update of the file if it is outdated; raise `ClientError` or `OSError`."""
-        try:
-            stored = self._api.get("configmaps", SETTINGS_MAP) or {}
-            wanted = stored.get("data", {}).get(self._file.name)
-            if wanted not in (None, self._file.read_text(encoding="utf-8")):
-                self._api.patch("pods", self._pod, {"metadata": {"annotations": {ANNOTATION: utc_now().isoformat()}}})
-        except ApiError as error:
-            raise ClientError(str(error)) from error
+        """Ask for an update of the file if it is outdated; raise `ApiError` or `OSError`."""
+        stored = self._api.get("configmaps", SETTINGS_MAP) or {}
+        wanted = stored.get("data", {}).get(self._file.name)
+        if wanted not in (None, self._file.read_text(encoding="utf-8")):
+            self._api.patch("pods", self._pod, {"metadata": {"annotations": {ANNOTATION: utc_now().isoformat()}}})

@@ -11,7 +11,6 @@ from fedjob_agent._pods.kubernetes.api import NamespaceApi
 from fedjob_agent._state.declared import decisions_file
 from fedjob_client._policy.pod_settings import read_pod_settings
 from fedjob_client.errors import ClientError
-from fedjob_protocol._kubernetes.errors import ApiError
 from fedjob_protocol.wire import printable
 
 STATUS_MAP: Final = "agent-status"
@@ -37,16 +36,13 @@ class StatusMaps:
         return cls(NamespaceApi(settings.service_account, environment)) if settings else None
 
     def write(self, name: str, texts: Texts) -> None:
-        """Replace the content of a ConfigMap if it differs; raise `ClientError`."""
+        """Replace the content of a ConfigMap if it differs; raise `ClientError` or `ApiError`."""
         data = fitted(texts)
-        try:
-            stored = self._api.get("configmaps", name)
-            if stored is None:
-                raise ClientError(f"there is no ConfigMap {name}; apply the chart again")
-            if stored.get("data", {}) != data:
-                self._api.replace("configmaps", stored | {"data": data})
-        except ApiError as error:
-            raise ClientError(str(error)) from error
+        stored = self._api.get("configmaps", name)
+        if stored is None:
+            raise ClientError(f"there is no ConfigMap {name}; apply the chart again")
+        if stored.get("data", {}) != data:
+            self._api.replace("configmaps", stored | {"data": data})
 
 
 def fitted(texts: Texts) -> dict[str, str]:

@@ -19,6 +19,7 @@ from fedjob_agent._dialog.screen import literal, section, section_lines
 from fedjob_agent._hub.key_lists import ALARM, change_warnings, needs_plain_sums
 from fedjob_agent._offer.consent import described, public_part
 from fedjob_agent._offer.snapshot import OfferSnapshot
+from fedjob_agent._running.jobs import ENDED
 from fedjob_agent._state.declared import Decisions, has_consent, offer_digest
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_agent._state.outage import outage_warning
@@ -26,9 +27,9 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError
 from fedjob_protocol._federation.approval_digest import approval_digest
 from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._federation.jobs import Decision, JobState, Verdict
+from fedjob_protocol._federation.jobs import Decision, Verdict
 from fedjob_protocol._federation.projects import ProjectDecision
-from fedjob_protocol._federation.site_api import JobNotice, Notice
+from fedjob_protocol._federation.site_api import Notice
 
 MAX_ENDED_JOBS: Final = 10
 _WAITING: Final = frozenset({Verdict.AWAITING_APPROVAL, Verdict.AWAITING_KEYS})
@@ -112,8 +113,7 @@ class StatusTexts:
         if view.notice and view.notice.invited:
             lines.append(f"Still invited: {', '.join(view.notice.invited)}. The fingerprint changes when a site joins.")
         if record.is_confirmed:
-            lines.append("This list is confirmed.")
-            return {"keys": lines, "fingerprint": [keys.code]}
+            return {"keys": [*lines, "This list is confirmed."], "fingerprint": [keys.code]}
         lines += change_warnings(self._folder, keys)
         lines.append(
             "This list is not confirmed. If every site has the same fingerprint, add it to decisions.fingerprints."
@@ -129,8 +129,9 @@ class StatusTexts:
 
     def _job_lines(self, view: AgentView) -> Iterator[str]:
         jobs = view.notice.jobs if view.notice else ()
-        ended = [job for job in jobs if not _is_open(job)]
-        for job in [*filter(_is_open, jobs), *ended[-MAX_ENDED_JOBS:]]:
+        ended = [job for job in jobs if job.state in ENDED]
+        still_open = [job for job in jobs if job.state not in ENDED]
+        for job in [*still_open, *ended[-MAX_ENDED_JOBS:]]:
             decision = view.decisions.get(job.uid) or self._store.last_decision(job.uid)
             verdict = decision.verdict if decision else Verdict.UNANSWERED
             yield f"{literal(job.name)} ({job.uid[:8]}): {job.state}; here: {verdict}"
@@ -138,7 +139,7 @@ class StatusTexts:
                 yield f"  {decision.message}"
             if decision and decision.waits_for:
                 yield f"  its training pod waits for: {decision.waits_for}"
-            if _is_open(job) and (analysis := self._store.current_analysis(job)):
+            if job.state not in ENDED and (analysis := self._store.current_analysis(job)):
                 yield f"  {summary_of(analysis)}"
                 if not analysis.config.project:
                     yield f"  digest: {approval_digest(analysis, job.uid)}"
@@ -186,7 +187,3 @@ class StatusTexts:
             self._described[uid] = inputs, lines, listing
         _, lines, listing = self._described[uid]
         return lines, listing, prospect.mandate is not None
-
-
-def _is_open(job: JobNotice) -> bool:
-    return job.state in (JobState.ACTIVE, JobState.PAUSED)

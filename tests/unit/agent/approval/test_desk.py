@@ -52,7 +52,7 @@ def test_a_change_of_any_field_ends_the_approval(site, has_started):
         site.start()
     for path, changed in variations(an_analysis()):
         assert site.announce(changed, uid=JOB, name="risk").startswith(("AwaitingApproval", "Refused")), path
-        assert not Desk(site.folder).was_approved(site.notice)
+        assert Desk(site.folder).conclude(site.notice) is None
     assert site.announce(an_analysis()) == "Approved"
 
 
@@ -122,7 +122,7 @@ def test_an_approval_neither_widens_the_policy_nor_grows_with_it(site):
 def test_the_approvals_of_a_policy_end_when_it_asks_for_a_person(site, mode):
     site.edit(approval="Policy")
     assert site.announce(an_analysis()) == "Approved"
-    assert Desk(site.folder).was_approved(site.notice)
+    assert Desk(site.folder).conclude(site.notice) is not None
     site.edit(approval=mode)
     assert site.answer() == "AwaitingApproval"
 

@@ -40,7 +40,7 @@ from fedjob_agent._pods.launcher import Ending, Launcher, PodLink, Watch
 from fedjob_agent._policy.member_wait import MemberWait
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.pod_settings import PodSettings
-from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol._federation.jobs import PodWait
 from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
@@ -324,8 +324,7 @@ def _named(objects: Sequence[Document], name: str) -> Document | None:
 
 def launcher_for(mandate: Mandate, environment: Mapping[str, str]) -> Launcher:
     """Return the launcher of a job that trains in a pod; raise `SettingsError`."""
-    if mandate.pods is None:
-        raise SettingsError("this job does not train in a pod")
+    assert mandate.pods is not None
     scope = mandate.analysis
     order = PodOrder(
         job_uid=mandate.folder.name,

@@ -13,8 +13,6 @@ from fedjob_agent._pods.kubernetes.documents import JOB_LABEL, AgentPod
 from fedjob_agent._pods.kubernetes.protection import protect
 from fedjob_agent._pods.kubernetes.template import check_template
 from fedjob_client._policy.pod_settings import read_pod_settings
-from fedjob_client.errors import ClientError
-from fedjob_protocol._kubernetes.errors import ApiError
 
 _log = logging.getLogger("fedjob_client.agent")
 
@@ -38,17 +36,14 @@ class Sweeper:
         return cls(NamespaceApi(settings.service_account, environment), agent)
 
     async def sweep(self, running: Callable[[], Collection[str]]) -> None:
-        """Delete the Jobs of all but the ``running`` jobs, also queued ones; raise `ClientError`."""
-        try:
-            jobs = await asyncio.to_thread(self._api.find, "jobs", labelSelector=JOB_LABEL)
-            kept = running()  # only now, since a member may have started during the request
-            for metadata in (job["metadata"] for job in jobs):
-                if metadata["labels"][JOB_LABEL] not in kept:
-                    await asyncio.to_thread(self._api.delete, "jobs", metadata["name"])
-                    _log.info("deleted the Job %s, whose client has ended", metadata["name"])
-            is_working = any(job["metadata"]["labels"][JOB_LABEL] in kept for job in jobs)
-            if is_working != self._is_protected:
-                await asyncio.to_thread(protect, self._api, self._agent.name, is_working=is_working)
-                self._is_protected = is_working
-        except ApiError as error:
-            raise ClientError(str(error)) from error
+        """Delete the Jobs of all but the ``running`` jobs, also queued ones; raise `ApiError`."""
+        jobs = await asyncio.to_thread(self._api.find, "jobs", labelSelector=JOB_LABEL)
+        kept = running()  # only now, since a member may have started during the request
+        for metadata in (job["metadata"] for job in jobs):
+            if metadata["labels"][JOB_LABEL] not in kept:
+                await asyncio.to_thread(self._api.delete, "jobs", metadata["name"])
+                _log.info("deleted the Job %s, whose client has ended", metadata["name"])
+        is_working = any(job["metadata"]["labels"][JOB_LABEL] in kept for job in jobs)
+        if is_working != self._is_protected:
+            await asyncio.to_thread(protect, self._api, self._agent.name, is_working=is_working)
+            self._is_protected = is_working
