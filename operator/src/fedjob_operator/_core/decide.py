@@ -181,7 +181,7 @@ def _decide_job(context: Context) -> Step:
     needs_sites = not (is_finished(status) or is_suspended(status) or training_end(status))
     status = with_awaited(context, status, needs_sites=needs_sites)
     status = without_stale_progress(describe(job, status))
-    return step if status is step.status else replace(step, status=status)
+    return replace(step, status=status)
 
 
 def _with_spec(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatus:
@@ -191,12 +191,9 @@ def _with_spec(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobSta
         return status
     current_number = status.current_round.number if status.current_round else 0
     total = max(job.spec.rounds, current_number)
-    generation = job.metadata.generation
-    if status.rounds.total == total and status.observed_generation == generation:
-        return status
     status = with_schedule_warning(job, status, total)
     rounds = status.rounds.model_copy(update={"total": total})
-    return status.model_copy(update={"observed_generation": generation, "rounds": rounds})
+    return status.model_copy(update={"observed_generation": job.metadata.generation, "rounds": rounds})
 
 
 def _decide_unfinished(context: Context) -> Step:
@@ -220,7 +217,8 @@ def _decide_unfinished(context: Context) -> Step:
         return check_pods(context) or resume(context, accepted(context))
     if context.platform.has_containers and (preparing := prepare_code(context, job)):
         return preparing
-    context = _with_acceptance(context)
+    context = context.with_status(accepted(context))
+    context = replace(context, job=as_accepted(context.job, context.platform))
     if edited := follow_destination(context):
         return edited
     if training_end(status):
@@ -262,16 +260,6 @@ def _await_start(context: Context) -> Step | None:
         return wait_to_retry(context, status.startup)
     # The origin is another job's checkpoint. It comes first, since the NetworkPolicy of the first pod has to name it.
     return await_origin(context) or check_destination(context)
-
-
-def _with_acceptance(context: Context) -> Context:
-    """Return the context whose status says that the current spec is accepted, and has the images of its pods."""
-    job = context.job
-    status = accepted(context)
-    if status is not job.status:
-        job = job.model_copy(update={"status": status})
-    job = as_accepted(job, context.platform)
-    return context if job is context.job else replace(context, job=job)
 
 
 def _await_correction(context: Context, problem: str) -> Step:

@@ -22,8 +22,8 @@ from fedjob_operator._core.scheduling.startup import begin_startup
 from fedjob_operator._core.state.actions import Announce
 from fedjob_operator._core.state.conditions import failed, progressing, quorum_loss, without_pods
 from fedjob_operator._core.state.context import Context, Step
-from fedjob_operator._core.state.inventory import leading_index, take_inventory
-from fedjob_operator._core.state.observed import Cause, PodRole, after
+from fedjob_operator._core.state.inventory import leading_slot
+from fedjob_operator._core.state.observed import Cause, after
 from fedjob_operator._core.state.sites import (
     GONE,
     MAX_NAMED,
@@ -208,7 +208,7 @@ def _serve_bundle(context: Context, status: FederatedJobStatus, view: JobView | 
     step = Step(status=status, actions=release_pods(context, keep_aggregators=True))
     if view is None:  # the hub may have it already
         return step
-    leader = take_inventory(context.job, context.seen)[PodRole.AGGREGATOR, leading_index(context.job)]
+    leader = leading_slot(context.job, context.seen)
     problem = leader.problem(context.seen, context.now)
     if problem.reason and problem.is_actionable:
         message = f"the sites cannot get the code without the aggregator: {problem.message}"

@@ -25,6 +25,7 @@ from fedjob_operator._api.federation_resource import (
     SiteStatus,
 )
 from fedjob_operator._api.types import ConditionStatus
+from fedjob_operator._core.state.inventory import is_unreachable
 from fedjob_operator._core.state.observed import MAX_MESSAGE, PodPhase, PodView
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
@@ -43,8 +44,6 @@ CONTACT_STEP: Final = timedelta(minutes=10)
 """A site's time of last contact causes a write of the status only once it has advanced this far."""
 REPLACE_AFTER: Final = timedelta(seconds=5)
 """Time that an ended pod stays. A node that refuses pods would otherwise get them as fast as it can refuse."""
-SILENT_AFTER: Final = timedelta(seconds=30)
-"""Time after the grace period of a deleted pod from which its node counts as unreachable."""
 UNKNOWN: Final = "Unknown"
 
 
@@ -106,7 +105,8 @@ def status_of(federation: Federation, seen: HubObservation, now: datetime) -> Fe
     if last_known := view or before.hub:  # while the hub does not answer, its identity stays as stored
         identity = {"id": last_known.id, "version": last_known.version, "authority": last_known.authority}
         hub = hub.model_copy(update=identity)
-    status = _status_from_view(view) if view else FederationStatus(sites=tuple(map(_with_unknown_state, before.sites)))
+    unheard = (site.model_copy(update={"state": UNKNOWN}) for site in before.sites)
+    status = _status_from_view(view) if view else FederationStatus(sites=tuple(unheard))
     status = status.model_copy(update={"hub": hub, "conditions": before.conditions})
     unready = _unready(federation, seen, now)
     status = with_conditions(status, seen.refusal, unready, generation=federation.metadata.generation, now=now)
@@ -150,7 +150,7 @@ def _unready(federation: Federation, seen: HubObservation, now: datetime) -> Obs
         return seen.refusal
     if pod is None:
         return Obstacle(HubReason.STARTING, f"creating pod {name}")
-    if pod.silent_since and now - pod.silent_since >= SILENT_AFTER:
+    if is_unreachable(pod, now):
         remedy = f"once that node is off, run: kubectl delete pod {name} -n {federation.metadata.namespace} --force"
         return Obstacle(Reason.NODE_UNREACHABLE, f"the node of pod {name} does not confirm its end; {remedy}")
     if seen.is_outdated or pod.phase is PodPhase.STOPPING:
@@ -192,10 +192,6 @@ def _site_status(site: SiteView) -> SiteStatus:
         last_contact=contact,
         keys_confirmed=site.has_confirmed,
     )
-
-
-def _with_unknown_state(site: SiteStatus) -> SiteStatus:
-    return site.model_copy(update={"state": UNKNOWN})
 
 
 def _job_status(job: JobView) -> ActiveJob:

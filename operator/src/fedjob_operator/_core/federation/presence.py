@@ -15,7 +15,7 @@ from fedjob_operator._api.resolve import evaluation_modes, is_secure, min_sites
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_sites import JobFederation
 from fedjob_operator._api.types import EvaluationMode, OnQuorumLoss, Phase
-from fedjob_operator._core.state.conditions import missing_clients, progressing
+from fedjob_operator._core.state.conditions import missing_clients, progressing, with_round
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import Cause, after, earliest
 from fedjob_operator._core.state.sites import active_view, hub_outage, lacks, pod_waits, site_indices, with_federation
@@ -113,9 +113,8 @@ def _waiting_message(context: Context) -> str:
     counted = f"{len(ready.intersection(indices.values()))} of {len(indices)} sites are ready"
     hub_reasons = lacks(absent)  # such as a missing approval
     current = context.status.current_round
-    committed_round, _ = context.committed()
     seal = None
-    if current is not None and committed_round < current.number:
+    if current is not None and context.committed_round < current.number:
         seal = seal_obstacle(context, current, absent=frozenset(current.selected) - ready)
     return "; ".join(filter(None, [counted, hub_reasons or missing_clients(context), seal]))
 
@@ -133,11 +132,11 @@ def _after_wait(context: Context, federation: JobFederation) -> FederatedJobStat
     """Return the status at the end of a wait for members."""
     current = context.status.current_round
     view = context.view(current.number) if current else None
-    if view is not None and view.state in WITH_ROSTER:  # another attempt would have other masks, and new uploads
-        return _continued(context, federation)
+    status = _continued(context, federation)
+    if current is None or (view and view.state in WITH_ROSTER):  # a new attempt would have other masks, and new uploads
+        return status
     # Without the aggregator's boot id, the round gets a new attempt, as after a restart.
-    current = current.model_copy(update={"boot_id": None}) if current else None
-    return _continued(context, federation).model_copy(update={"current_round": current})
+    return with_round(status, current, boot_id=None)
 
 
 def without_sites(context: Context) -> Context:

@@ -210,9 +210,7 @@ def spec_drift(context: Context) -> str | None:
         fields = shortened(job.ignored_edits, _MAX_PROBLEMS)[: MAX_MESSAGE // 2]
         return f"{fields} cannot be changed now; undo the edit (see status.acceptedSpec), or create a new job with it"
     condition = context.status.condition(ConditionType.ACCEPTED)
-    accepted_generation = None
-    if condition and job.status.holds(ConditionType.ACCEPTED):
-        accepted_generation = condition.observed_generation
+    accepted_generation = condition.observed_generation if condition and job.status.holds(condition.type) else None
     # These are checked in every pass: they also depend on annotations and status, which change no generation.
     problems = [*_dropped_privacy(context), *layout_problems(job), *changed_sites(job)]
     if accepted_generation != job.metadata.generation:
@@ -317,7 +315,8 @@ def contradiction(context: Context, state: AggregatorState) -> tuple[Reason, str
         return Reason.CHECKPOINT_LOST, damage_message(context.job, state.damage, is_on_cluster=is_on_cluster)
     status_round = status.rounds.committed
     current = status.current_round
-    folder_round, digest = context.committed()
+    folder_round = context.committed_round
+    digest = state.committed.digest if state.committed else None
     expected = status.model.digest if status.model else None
     if folder_round == status_round and digest != expected:
         message = f"round {folder_round} has {digest} in the aggregator's folder, but {expected} in the status"

@@ -25,7 +25,7 @@ from fedjob_operator._core.lifecycle.corrections import started_over, with_new_p
 from fedjob_operator._core.scheduling.pods import is_admitted_together, plan_pods
 from fedjob_operator._core.scheduling.selection import draw
 from fedjob_operator._core.state.clients import external_groups, groups_of, wanted_clients, wanted_pods
-from fedjob_operator._core.state.conditions import is_suspended
+from fedjob_operator._core.state.conditions import is_suspended, with_round
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.steps.choice import after_edit
 from fedjob_operator._core.steps.secure_sums import sealed_clients
@@ -87,12 +87,10 @@ def take_edit_in_round(context: Context, current: CurrentRound) -> Step | None:
     A correction does not wait for the end of round 1. It replaces the aggregator, which voids the attempt.
     """
     state = context.state
-    committed_round, _ = context.committed()
-    if state and committed_round >= current.number:
+    if state and context.committed_round >= current.number:
         if current.boot_id is not None:
             return None
-        known = current.model_copy(update={"boot_id": state.boot_id})  # so that the clients get their pods
-        return Step(status=context.status.model_copy(update={"current_round": known}))
+        return Step(status=with_round(context.status, current, boot_id=state.boot_id))  # so the clients get their pods
     view = context.view(current.number)
     is_abandoned = view is not None and view.state is RoundState.ABANDONED and view.attempt == current.attempt
     is_unopened = view is None and current.state is IntentState.PROVISIONING

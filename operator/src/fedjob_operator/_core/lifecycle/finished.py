@@ -25,13 +25,7 @@ from fedjob_operator._core.state.clients import pod_index
 from fedjob_operator._core.state.conditions import aggregator_status, describe, is_finished, set_condition
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.gpus import count_gpus
-from fedjob_operator._core.state.inventory import (
-    SlotState,
-    leading_index,
-    newest_aggregator,
-    take_inventory,
-    uninformed,
-)
+from fedjob_operator._core.state.inventory import SlotState, leading_slot, newest_aggregator, uninformed
 from fedjob_operator._core.state.observed import END_OF_TIME, MAX_MESSAGE, PodPhase, PodRole, after, earliest
 from fedjob_operator._core.state.result import resulting_model
 from fedjob_protocol._codes.reasons import NO_MODEL, RAISED, Reason
@@ -56,8 +50,7 @@ def wind_up(context: Context) -> Step:
     step = Step(status=context.status, actions=release_pods(context, keep_aggregators=True))
     if not hub_needs_aggregator(context):
         return step
-    leader = take_inventory(context.job, context.seen)[PodRole.AGGREGATOR, leading_index(context.job)]
-    actions, due = serve_model(context, leader)
+    actions, due = serve_model(context, leading_slot(context.job, context.seen))
     return step.acting(*actions).waking(due)
 
 
@@ -80,7 +73,7 @@ def look_after(context: Context) -> Step:
         return Step(status=job.status, actions=(DeleteJob(),))
     served_until = _served_until(context)
     is_served = served_until > now
-    leader = take_inventory(job, seen)[PodRole.AGGREGATOR, leading_index(job)]
+    leader = leading_slot(job, seen)
     actions: tuple[Action, ...] = ()
     replacement_due: datetime | None = None
     if is_served:

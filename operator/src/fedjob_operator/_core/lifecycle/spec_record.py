@@ -32,7 +32,8 @@ def with_spec_record(context: Context, status: FederatedJobStatus) -> FederatedJ
     record = spec_record(context.spec)
     if record != status.accepted_spec:
         status = status.model_copy(update={"accepted_spec": record})
-    return _with_edit_warning(context.job, status)
+    message = _edit_message(context.job) if context.job.ignored_edits else None
+    return status if message == warning_of(status, EDIT_IGNORED) else with_warning(status, EDIT_IGNORED, message)
 
 
 def _is_spec_fixed(context: Context, status: FederatedJobStatus) -> bool:
@@ -44,12 +45,6 @@ def _is_spec_fixed(context: Context, status: FederatedJobStatus) -> bool:
         # An older operator has accepted the job. If an edit has broken it since, undoing that must still work.
         return spec_drift(context) is None
     return bool(status.layout)
-
-
-def _with_edit_warning(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatus:
-    """Return the status with a warning about the job's ignored edits, or without one if there are none."""
-    message = _edit_message(job) if job.ignored_edits else None
-    return status if message == warning_of(status, EDIT_IGNORED) else with_warning(status, EDIT_IGNORED, message)
 
 
 def _edit_message(job: FederatedJob) -> str:

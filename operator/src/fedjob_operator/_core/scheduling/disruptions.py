@@ -27,7 +27,7 @@ from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods
 from fedjob_operator._api.status import FederatedJobStatus
-from fedjob_operator._api.status_pods import MAX_STOPPED_PODS, ReplacedClient, StoppedPod
+from fedjob_operator._api.status_pods import MAX_STOPPED_PODS, StoppedPod
 from fedjob_operator._core.state.actions import Action, CreatePod, DeletePod
 from fedjob_operator._core.state.clients import PodSlot, pod_name
 from fedjob_operator._core.state.context import Context, Step
@@ -181,7 +181,8 @@ def _has_vanished(context: Context, state: SlotState) -> bool:
     if state.role is not PodRole.CLIENT or state.slot not in context.pods.slots or state.is_lost:
         return False
     if state.pod is None:
-        is_requested = any(entry.first_ordinal == state.successor.ordinal for entry in _replaced(context, state))
+        replaced = (entry for entry in context.status.clients.replaced if entry.index in state.clients)
+        is_requested = any(entry.first_ordinal == state.successor.ordinal for entry in replaced)
         return not is_requested  # the operator deletes a pod itself if it was asked to replace it
     if state.pod.phase is PodPhase.STOPPING:
         return not state.is_blocked and not state.pod.awaits_verdict
@@ -195,10 +196,6 @@ def _was_deleted_in_round(context: Context, state: SlotState) -> bool:
     current = context.status.current_round
     is_deleted = state.pod is None or (state.pod.phase is PodPhase.STOPPING and state.pod.exit is None)
     return is_deleted and current is not None and not frozenset(current.selected).isdisjoint(state.clients)
-
-
-def _replaced(context: Context, state: SlotState) -> list[ReplacedClient]:
-    return [entry for entry in context.status.clients.replaced if entry.index in state.clients]
 
 
 def _is_back(context: Context, state: SlotState, disrupted_at: datetime) -> bool:

@@ -43,8 +43,6 @@ def with_gpu_failures(context: Context) -> Context:
         message = shortened(list(failures.values()), 3, "; ")[: MAX_MESSAGE - len(remedy)] + remedy
         kind = ConditionType.GPUS_USED
         status = set_condition(status, kind, Reason.GPU_UNAVAILABLE, message, holds=False, now=context.now)
-    if status is context.status:
-        return context
     return context.with_status(status)
 
 

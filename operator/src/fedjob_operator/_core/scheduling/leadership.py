@@ -194,12 +194,9 @@ def _most_advanced(eligible: Sequence[_Replica]) -> _Replica:
     newest = highest.view.newest
     if newest is None:
         return highest
-    with_same_model = []
-    for replica in eligible:
-        model = replica.view.newest
-        if model and model.round == newest.round and model.digest == newest.digest:
-            with_same_model.append(replica)
-    return max(with_same_model, key=lambda replica: (replica.view.closed >= newest.round, replica.rank))
+    models = ((replica, replica.view.newest) for replica in eligible)
+    alike = (replica for replica, own in models if own and (own.round, own.digest) == (newest.round, newest.digest))
+    return max(alike, key=lambda replica: (replica.view.closed >= newest.round, replica.rank))
 
 
 def _is_bound(replica: _Replica, status: FederatedJobStatus) -> bool:

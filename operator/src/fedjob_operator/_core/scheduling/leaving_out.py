@@ -128,16 +128,12 @@ def _quorum(context: Context, others: frozenset[int]) -> str | None:
 
 def sum_obstacle(context: Context, others: Collection[int]) -> str | None:
     """Return why these clients alone could not make a secure sum; ``None`` if they can, or the job has no masks."""
-    return _parties(context, others) or policy_obstacle(context, others)
-
-
-def _parties(context: Context, others: Collection[int]) -> str | None:
     secure = secure_aggregation(context.spec.privacy)
     if secure is None:
         return None
     count = sum(any(client in others for client in state.clients) for state in context.pods.inventory.values())
     if count >= secure.min_parties:
-        return None
+        return policy_obstacle(context, others)
     return f"{count} parties would remain, and minParties is {secure.min_parties}"
 
 

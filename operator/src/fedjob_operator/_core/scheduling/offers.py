@@ -8,7 +8,7 @@ asked for anything. Nor is one of a higher priority, whose pods would preempt th
 from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass, replace
-from functools import cache
+from functools import cache, partial
 
 from fedjob_operator._core.state.contention import Contender, Demand, Offer, Shortage
 from fedjob_operator._core.state.placement import Placement
@@ -46,11 +46,7 @@ def demand_of(shortage: Shortage, namespace: str) -> Demand:
 
 def first_offer(contenders: Collection[Contender]) -> Offer | None:
     """Return the job that the others give way to; ``None`` if that would help none, or is too early to say."""
-    pools = _pools(contenders)
-
-    @cache
-    def supply_for(demand: Demand) -> _Supply:
-        return _supply(pools, demand)
+    supply_for = cache(partial(_supply, _pools(contenders)))
 
     def offered(job: Contender, shortage: Shortage, *, is_final: bool) -> int:
         """Return the GPUs of the others that suit a job; with ``is_final``, only those of settled shortages."""

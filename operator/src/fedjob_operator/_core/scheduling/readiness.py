@@ -6,7 +6,6 @@ and AggregatorReady, whose messages name a cause that the user can fix if there 
 
 from fedjob_operator._api.resolve import has_on_demand_pods, min_clients
 from fedjob_operator._api.status import FederatedJobStatus
-from fedjob_operator._api.status_pods import AggregatorStatus
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._core.scheduling.gpu_use import with_gpu_use
 from fedjob_operator._core.scheduling.leadership import leadership_condition, with_standbys
@@ -30,29 +29,24 @@ from fedjob_protocol._codes.reasons import Reason
 def observe(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status with current counts and readiness."""
     pods = context.pods
-    now = context.now
     departed = pods.disconnected & pods.clients.keys()  # external clients that had registered before
     lost = tuple(sorted(pods.lost | departed))
-    clients = {"ready": len(pods.ready), "lost": len(lost), "lost_indices": lost}
-    status = with_counts(context, status, clients, _aggregators(context, status))
+    status = with_counts(context, status, ready=len(pods.ready), lost=len(lost), lost_indices=lost)
     status = with_gpu_use(context, status)
     holds, reason, message = _clients_condition(context, status)
-    status = set_condition(status, ConditionType.CLIENTS_READY, reason, message, holds=holds, now=now)
-    holds, reason, message = _aggregator_condition(context)
-    return set_condition(status, ConditionType.AGGREGATOR_READY, reason, message, holds=holds, now=now)
+    status = set_condition(status, ConditionType.CLIENTS_READY, reason, message, holds=holds, now=context.now)
+    return observe_aggregators(context, status)
 
 
 def observe_aggregators(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
-    """Return the status of a job that needs no clients any more, with its aggregators and the GPUs that it holds."""
-    status = status.model_copy(update={"aggregator": _aggregators(context, status), "gpus": count_gpus(context)})
+    """Return the status with the job's aggregators and GPUs, which is all that a job without clients has."""
+    if context.has_standbys:
+        aggregator = with_standbys(context, status.aggregator) if status.aggregator else None
+    else:
+        aggregator = aggregator_status(context.job, context.pods.aggregator)
+    status = status.model_copy(update={"aggregator": aggregator, "gpus": count_gpus(context)})
     holds, reason, message = _aggregator_condition(context)
     return set_condition(status, ConditionType.AGGREGATOR_READY, reason, message, holds=holds, now=context.now)
-
-
-def _aggregators(context: Context, status: FederatedJobStatus) -> AggregatorStatus | None:
-    if not context.has_standbys:
-        return aggregator_status(context.job, context.pods.aggregator)
-    return None if status.aggregator is None else with_standbys(context, status.aggregator)
 
 
 def _clients_condition(context: Context, status: FederatedJobStatus) -> tuple[bool, Reason, str]:

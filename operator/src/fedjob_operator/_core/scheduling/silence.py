@@ -17,6 +17,7 @@ from fedjob_operator._api.status_pods import SilentClient
 from fedjob_operator._core.scheduling.leaving_out import with_verdicts
 from fedjob_operator._core.state.actions import DirectPulse
 from fedjob_operator._core.state.clients import has_external
+from fedjob_operator._core.state.conditions import with_round
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import PodPhase, PodRole, PodView
 from fedjob_operator._core.state.sites import GONE, site_indices
@@ -65,8 +66,8 @@ def _noted_in_round(step: Step, awaited: set[int]) -> Step:
     current = step.status.current_round
     if current is None or awaited.issubset(current.were_silent or ()):
         return step
-    current = current.model_copy(update={"were_silent": tuple(sorted(awaited.union(current.were_silent or ())))})
-    return replace(step, status=step.status.model_copy(update={"current_round": current}))
+    were_silent = tuple(sorted(awaited.union(current.were_silent or ())))
+    return replace(step, status=with_round(step.status, current, were_silent=were_silent))
 
 
 def _running(context: Context) -> Iterator[PodView]:

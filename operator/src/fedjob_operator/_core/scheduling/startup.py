@@ -194,13 +194,8 @@ def await_origin(context: Context) -> Step | None:
         return begin_startup(context, status.model_copy(update={"origin": search.origin}))
     if search and search.is_final:
         return failed(context, status, Reason.INITIAL_MODEL_LOST, search.message)
-    failure = context.seen.failures.get(action.key)
-    if failure:
-        message = failure.message
-    elif search:
-        message = search.message
-    else:
-        message = "searching for it"
+    news = context.seen.failures.get(action.key) or search
+    message = news.message if news else "searching for it"
     return _pending(context, Step(status=status, actions=(action,)), message)
 
 

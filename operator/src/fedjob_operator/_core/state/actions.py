@@ -202,18 +202,11 @@ class ReadRounds(Call):
 class ListReplaced(Call):
     """List the members, and the clients that are to be replaced."""
 
+    KEY = "replaced/{0.pod.incarnation}/{0.is_urgent:d}"
     groups: ExternalGroups | None = None
     """The external groups, if their members have names: some may have been added."""
     is_urgent: bool = False
     """True while members are about to register; the call is then repeated without the usual pause."""
-
-    KEY = "replaced/{0.pod.incarnation}"
-
-    @property
-    @override
-    def key(self) -> str:
-        key = self.KEY.format(self)
-        return f"{key}/urgent" if self.is_urgent else key
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -30,6 +30,7 @@ from fedjob_operator._api.status import (
     training_end,
 )
 from fedjob_operator._api.status_pods import AggregatorStatus
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import ReadState
@@ -341,6 +342,11 @@ def with_warning(
     return status.model_copy(update={"warnings": tuple(warnings[:MAX_WARNINGS]) or None})
 
 
+def with_round(status: FederatedJobStatus, current: CurrentRound, **fields: object) -> FederatedJobStatus:
+    """Return the status with other values in its current round."""
+    return status.model_copy(update={"current_round": current.model_copy(update=fields)})
+
+
 def judged(context: Context, reason: Reason, message: str) -> FederatedJobStatus:
     """Return the status with its Accepted condition: true for the reason Accepted, and false for all others."""
     kind = ConditionType.ACCEPTED
@@ -423,23 +429,17 @@ def missing_clients(context: Context) -> str:
 
 def without_pods(context: Context, status: FederatedJobStatus, reason: Reason, message: str) -> FederatedJobStatus:
     """Return the status of a job whose pods are all released."""
-    clients: dict[str, object] = {"ready": 0, "lost": 0, "lost_indices": (), "silent": None}
-    status = with_counts(context, status, clients, aggregator=None).model_copy(update={"half_placed": None})
+    status = with_counts(context, status, ready=0, lost=0, lost_indices=(), silent=None)
+    status = status.model_copy(update={"gpus": count_gpus(context), "aggregator": None, "half_placed": None})
     for kind in (ConditionType.CLIENTS_READY, ConditionType.AGGREGATOR_READY):
         status = set_condition(status, kind, reason, message, holds=False, now=context.now)
     return status
 
 
-def with_counts(
-    context: Context, status: FederatedJobStatus, clients: dict[str, object], aggregator: AggregatorStatus | None
-) -> FederatedJobStatus:
-    """Return the status with new counts of clients, the aggregator and the job's GPUs."""
-    update = {
-        "clients": status.clients.model_copy(update={"desired": num_clients(context.spec), **clients}),
-        "gpus": count_gpus(context),
-        "aggregator": aggregator,
-    }
-    return status.model_copy(update=update)
+def with_counts(context: Context, status: FederatedJobStatus, **fields: object) -> FederatedJobStatus:
+    """Return the status with new counts of clients."""
+    clients = status.clients.model_copy(update={"desired": num_clients(context.spec), **fields})
+    return status.model_copy(update={"clients": clients})
 
 
 def aggregator_status(job: FederatedJob, pod: PodView | None) -> AggregatorStatus | None:

@@ -165,6 +165,12 @@ class Context:
             return None
         return answers.state
 
+    @property
+    def committed_round(self) -> int:
+        """Number of the last round that the aggregator committed; -1 before round 0."""
+        state = self.state
+        return state.committed.round if state and state.committed else -1
+
     def with_status(self, status: FederatedJobStatus) -> Self:
         """Return the context as it would be with another status."""
         return replace(self, job=self.job.model_copy(update={"status": status}))
@@ -194,11 +200,6 @@ class Context:
         _, view = self.last_answers()
         held = self.seen.replicas[self.leader.incarnation].held
         return next((each for each in (view, held) if each and each.round == round_number), None)
-
-    def committed(self) -> tuple[int, str | None]:
-        """Return number and digest of the last round that the aggregator committed; (-1, None) before round 0."""
-        checkpoint = self.state.committed if self.state else None
-        return (checkpoint.round, checkpoint.digest) if checkpoint else (-1, None)
 
 
 def _is_leading(state: AggregatorState, status: FederatedJobStatus) -> bool:

@@ -303,6 +303,11 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
     return inventory
 
 
+def leading_slot(job: FederatedJob, seen: Observed) -> SlotState:
+    """Return the state of the aggregator that leads, or led last."""
+    return take_inventory(job, seen)[PodRole.AGGREGATOR, leading_index(job)]
+
+
 def is_receiving(job: FederatedJob) -> bool:
     """Return whether other jobs are giving way to this one."""
     trial = job.status.giving_way.trial if job.status.giving_way else None

@@ -22,8 +22,7 @@ def heed_absence(context: Context) -> Step | None:
     current = context.status.current_round
     if current is None or not leaves_out(context):
         return None
-    committed_round, _ = context.committed()
-    if committed_round >= current.number or sealed_clients(context.status, Purpose.UPDATE, current.number):
+    if context.committed_round >= current.number or sealed_clients(context.status, Purpose.UPDATE, current.number):
         return None
     return _await_needed_member(context, current) or _replace_left_out(context, current)
 

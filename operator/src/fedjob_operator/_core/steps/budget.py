@@ -70,8 +70,7 @@ def with_committed_epsilon(context: Context, status: FederatedJobStatus) -> Fede
     """Return the status with the epsilon of a model that is already served, but waits for its evaluation."""
     if status.privacy is None:
         return status
-    committed_round, _ = context.committed()
-    view = context.view(committed_round)
+    view = context.view(context.committed_round)
     if view is None or view.record is None:
         return status
     awaits_standby_aggregators = view.replication is not None

@@ -13,7 +13,7 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._core.scheduling.selection import draw
 from fedjob_operator._core.state.actions import CountExamples
-from fedjob_operator._core.state.clients import clients_per_pod, guest_workers, hosted_clients
+from fedjob_operator._core.state.clients import clients_per_pod, guest_workers
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.observed import Observed, PodView
 from fedjob_protocol._messages.client_api import ClientInfo
@@ -26,11 +26,6 @@ MAX_ASKED: Final = 1000
 def has_hosts(spec: FederatedJobSpec) -> bool:
     """Return whether any clients of a job share a pod."""
     return any(clients_per_pod(group) > 1 for group in spec.client_groups)
-
-
-def is_host(context: Context, pod: PodView) -> bool:
-    """Return whether a pod speaks the protocol of hosts."""
-    return hosted_clients(context.job, pod.role, pod.index) is not None
 
 
 def by_pod(

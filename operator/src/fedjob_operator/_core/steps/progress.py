@@ -16,6 +16,7 @@ from fedjob_operator._api.status_rounds import MAX_PROGRESS_CLIENTS, ClientProgr
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._core.diagnostics.transfers import shown_transfer
 from fedjob_operator._core.state.actions import ReadProgress
+from fedjob_operator._core.state.conditions import with_round
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import PodView, after
 from fedjob_operator._core.steps.hosts import by_pod
@@ -54,7 +55,7 @@ def follow_progress(
         return step.acting(*(ReadProgress(pod=pod, round=current.number, due=due) for pod in unasked))
     rows = (_row(context, pod, share, answers[pod.incarnation].view, by_sender.get(pod.index)) for pod, share in pods)
     progress = RoundProgress(observed_at=context.now, clients=tuple(filter(None, rows)))
-    return replace(step, status=_with(step.status, current, progress))
+    return replace(step, status=with_round(step.status, current, progress=progress))
 
 
 def without_stale_progress(status: FederatedJobStatus) -> FederatedJobStatus:
@@ -63,7 +64,7 @@ def without_stale_progress(status: FederatedJobStatus) -> FederatedJobStatus:
     if current is None or current.progress is None:
         return status
     is_training = current.state is IntentState.OPEN and status.phase is Phase.RUNNING
-    return status if is_training else _with(status, current, None)
+    return status if is_training else with_round(status, current, progress=None)
 
 
 def _due(context: Context, current: CurrentRound) -> datetime | None:
@@ -83,11 +84,7 @@ def _only_of(status: FederatedJobStatus, current: CurrentRound, pending: Sequenc
     rows = tuple(row for row in current.progress.clients if row.client in waiting)
     if len(rows) == len(current.progress.clients):
         return status
-    return _with(status, current, current.progress.model_copy(update={"clients": rows}))
-
-
-def _with(status: FederatedJobStatus, current: CurrentRound, progress: RoundProgress | None) -> FederatedJobStatus:
-    return status.model_copy(update={"current_round": current.model_copy(update={"progress": progress})})
+    return with_round(status, current, progress=current.progress.model_copy(update={"clients": rows}))
 
 
 def _row(

@@ -33,7 +33,7 @@ from fedjob_operator._core.scheduling.replacements import with_overdue
 from fedjob_operator._core.scheduling.startup import await_model_url, keep_origin_served
 from fedjob_operator._core.state.actions import Action, ReportFailure, SendSeeds, WatchRound, task_key
 from fedjob_operator._core.state.clients import guest_workers, indexed_title, own_name, revision
-from fedjob_operator._core.state.conditions import departed_members, failed, progressing
+from fedjob_operator._core.state.conditions import departed_members, failed, progressing, with_round
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import PodRole, PodView
 from fedjob_operator._core.steps.adoption import adopted, missing_objective
@@ -75,8 +75,7 @@ def drive(context: Context, current: CurrentRound, state: AggregatorState) -> St
     view = context.view(current.number)
     if view is not None and view.replication is not None:  # the standby aggregators are still copying the commit
         return await_standbys(context, view)
-    committed_round, _ = context.committed()
-    if committed_round == current.number:
+    if context.committed_round == current.number:
         return _committed(context, current, view)
     if current.boot_id != state.boot_id:
         # The aggregator was restarted and lost its sums. No client trains again: each still has its update.
@@ -148,8 +147,7 @@ def _with_progress(
     if advice := full_volume_advice(context.spec, status, view):
         advice = f"; {advice}"
     if len(view.reported) != current.reported:
-        current = current.model_copy(update={"reported": len(view.reported)})
-        status = status.model_copy(update={"current_round": current})
+        status = with_round(status, current, reported=len(view.reported))
     if view.storage is not None:  # the aggregator cannot write to its volume
         message = f"round {current.number} cannot be committed: {view.storage.message}{advice}; trying again"
         return progressing(context, status, Reason.CHECKPOINT_FAILED, message, holds=False)

@@ -18,6 +18,7 @@ from fedjob_operator._api.status_pods import LayoutEntry
 from fedjob_operator._api.status_rounds import CurrentRound, Guests
 from fedjob_operator._core.scheduling.deal import deal
 from fedjob_operator._core.state.clients import client_group, clients_per_pod, groups_of, pod_clients
+from fedjob_operator._core.state.conditions import with_round
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.observed import PodPhase, PodView
 from fedjob_operator._core.steps.hosts import announced
@@ -111,7 +112,7 @@ def recalled(context: Context, current: CurrentRound, pending: Iterable[int]) ->
     )
     if kept == current.guests:
         return None
-    return context.status.model_copy(update={"current_round": current.model_copy(update={"guests": kept})})
+    return with_round(context.status, current, guests=kept)
 
 
 def _serves(context: Context, worker: int) -> bool:

@@ -15,7 +15,7 @@ sealed, no client can be left out of it.
 from collections.abc import Sequence
 from dataclasses import replace
 from hashlib import sha256
-from typing import Final
+from typing import Any, Final
 
 from fedjob_operator._api.examples import survey_facts
 from fedjob_operator._api.resolve import (
@@ -33,7 +33,7 @@ from fedjob_operator._api.status_sites import SurveyStatus
 from fedjob_operator._api.types import OnQuorumLoss
 from fedjob_operator._core.diagnostics.transfers import with_remedy
 from fedjob_operator._core.scheduling.on_demand_pods import skipped_clients
-from fedjob_operator._core.state.clients import has_external, site_name
+from fedjob_operator._core.state.clients import client_indices, has_external, site_name
 from fedjob_operator._core.state.conditions import departed_members, failed, missing_clients, progressing
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import after
@@ -103,12 +103,7 @@ def conduct(context: Context, current: CurrentRound) -> Step | None:
         return outcome
     survey, preparation = outcome
     text = survey.model_dump_json(by_alias=True, exclude={"provenance"}).encode()
-    shown = {
-        "notes": _shown_lines(survey.notes),
-        "warnings": _shown_lines(survey.warnings),
-        **survey_facts(survey.sites),
-    }
-    result = intent.model_copy(update={"digest": f"sha256:{sha256(text).hexdigest()}", **shown})
+    result = intent.model_copy(update=_status_fields(survey, text))
     status = status.model_copy(update={"survey": result})
     if preparation is None:  # the tables do not fit together
         return failed(context, status, Reason.TABLE_MISMATCH, shortened(survey.errors, most=4, separator=". "))
@@ -159,7 +154,10 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
         question = check.question_after(survey, preparation)
         if not question:
             continue
-        findings = _run_check(context, current, intent, check, question)
+        omission = _omission(context, intent, check, question)
+        findings: Step | Findings = (
+            _inquire(context, current, intent, check, question) if omission is None else omission
+        )
         if isinstance(findings, Step):
             return findings
         survey = with_findings(survey, check.purpose, findings)
@@ -199,16 +197,6 @@ def _screen(context: Context, current: CurrentRound, intent: SurveyStatus) -> St
         transcript = counted
     message = "the analysis has more groups than the sites can count; use fewer terms or levels"
     return failed(context, context.status, Reason.REFUSED_BY_PROJECT, message)
-
-
-def _run_check(
-    context: Context, current: CurrentRound, intent: SurveyStatus, check: SurveyCheck[QuestionT], question: QuestionT
-) -> Step | Findings:
-    """Return the findings of a check or the warning that it is left out, or else the next step towards them."""
-    omission = _omission(context, intent, check, question)
-    if omission is not None:
-        return omission
-    return _inquire(context, current, intent, check, question)
 
 
 def _omission(
@@ -297,11 +285,14 @@ def _named(context: Context, clients: Sequence[int]) -> str:
 
 def recorded_survey(survey: TableSurvey) -> SurveyStatus:
     """Return the status of a survey in the round log."""
-    digest = f"sha256:{sha256(survey.model_dump_json(by_alias=True).encode()).hexdigest()}"
-    clients = tuple(site.client for site in survey.sites)
-    notes = _shown_lines(survey.notes)
-    warnings = _shown_lines(survey.warnings)
-    return SurveyStatus(clients=clients, digest=digest, notes=notes, warnings=warnings, **survey_facts(survey.sites))
+    text = survey.model_dump_json(by_alias=True).encode()
+    return SurveyStatus(clients=tuple(site.client for site in survey.sites), **_status_fields(survey, text))
+
+
+def _status_fields(survey: TableSurvey, text: bytes) -> dict[str, Any]:
+    """Return what ``status.survey`` shows of a result, with the digest of its JSON text."""
+    lines = {"notes": _shown_lines(survey.notes), "warnings": _shown_lines(survey.warnings)}
+    return {"digest": f"sha256:{sha256(text).hexdigest()}", **lines, **survey_facts(survey.sites)}
 
 
 def _shown_lines(lines: tuple[str, ...]) -> tuple[str, ...]:
@@ -312,8 +303,7 @@ def _shown_lines(lines: tuple[str, ...]) -> tuple[str, ...]:
 
 def _failure(context: Context, intent: SurveyStatus) -> tuple[Reason, str] | None:
     """Return reason and message if the clients in the intent cannot be surveyed."""
-    num_indices = sum(entry.count for entry in context.status.layout)
-    if not intent.clients or max(intent.clients) >= num_indices:
+    if not intent.clients or max(intent.clients) >= len(client_indices(context.status.layout)):
         return Reason.INVALID_SPEC, "status.survey.clients does not name clients of this job"
     if others := [index for index in intent.clients if index in context.pods.ready and not _has_table(context, index)]:
         message = "its data set is not table, unlike that of the others; a site names it in its policy"

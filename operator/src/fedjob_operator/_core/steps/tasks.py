@@ -25,12 +25,11 @@ from fedjob_operator._core.diagnostics.round_faults import settings_to_read
 from fedjob_operator._core.scheduling.selection import job_seed
 from fedjob_operator._core.scheduling.startup import model_origin, reference_model, served_model
 from fedjob_operator._core.state.actions import ReportFailure, StartTask
-from fedjob_operator._core.state.clients import client_group, pod_clients, revision
+from fedjob_operator._core.state.clients import client_group, hosted_clients, pod_clients, revision
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.observed import MAX_MESSAGE, PodView
 from fedjob_operator._core.steps.csv_columns import with_columns
 from fedjob_operator._core.steps.edited_settings import edited_settings
-from fedjob_operator._core.steps.hosts import is_host
 from fedjob_operator._core.steps.sharing import guests_among
 from fedjob_operator._core.steps.survey import pooled
 from fedjob_protocol._codes.reasons import Reason
@@ -183,8 +182,8 @@ def _query_plan(context: Context, current: CurrentRound, pod: PodView) -> QueryP
 
     Queries bypass the operator, since one takes less time than a status write.
     """
-    clients = range_name(pod_clients(context.job, pod.index)) if is_host(context, pod) else pod.index
-    path = QUERIES_PATH.format(round_number=current.number, clients=clients)
+    hosted = hosted_clients(context.job, pod.role, pod.index)
+    path = QUERIES_PATH.format(round_number=current.number, clients=range_name(hosted) if hosted else pod.index)
     return QueryPlan(url=_aggregator_url(context, path), identities=party_identities(context, current))
 
 

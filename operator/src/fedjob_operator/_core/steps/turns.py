@@ -12,11 +12,11 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from fedjob_operator._api.resolve import has_on_demand_pods, min_clients, min_reports
-from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_rounds import CurrentRound, Turns
 from fedjob_operator._core.scheduling.gpu_shortage import giving
 from fedjob_operator._core.scheduling.on_demand_pods import last_progress
 from fedjob_operator._core.scheduling.pods import plan_pods
+from fedjob_operator._core.state.conditions import with_round
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.inventory import NOT_CREATED
 from fedjob_operator._core.state.observed import PodPhase, after, earliest
@@ -55,7 +55,7 @@ def take_turns(context: Context) -> Context | Step:
     has_progressed = len(pending) != turns.pending
     since = context.now if has_progressed else turns.since
     turns = Turns(pending=len(pending), since=since, skipped=tuple(sorted(skipped)))
-    context = context.with_status(_with_turns(context, current, turns))
+    context = context.with_status(with_round(context.status, current, turns=turns))
     is_turn_of_skipped = backlog.awaits_skipped and not pending
     needing_pods = skipped if is_turn_of_skipped else pending
     context = replace(context, pods=plan_pods(context, needing_pods))
@@ -66,19 +66,14 @@ def take_turns(context: Context) -> Context | Step:
         pods = replace(context.pods, wake_at=earliest(context.pods.wake_at, limit))
         return replace(context, pods=pods)
     turns = Turns(pending=len(pending - late), since=context.now, skipped=tuple(sorted(skipped | late)))
-    return Step(status=_with_turns(context, current, turns))
-
-
-def _with_turns(context: Context, current: CurrentRound, turns: Turns) -> FederatedJobStatus:
-    return context.status.model_copy(update={"current_round": current.model_copy(update={"turns": turns})})
+    return Step(status=with_round(context.status, current, turns=turns))
 
 
 def _backlog(context: Context, current: CurrentRound) -> _Backlog | None:
     """Return the answers that are missing; ``None`` until the aggregator has reported how far the round is."""
     if context.state is None:
         return None
-    committed_round, _ = context.committed()
-    if committed_round < current.number:
+    if context.committed_round < current.number:
         return _survey_backlog(context, current)
     view = context.view(current.number)
     if view is None or view.record is None:
