@@ -89,36 +89,32 @@ def site_pod_contradictions(path: str, group: ClientGroup) -> Iterator[Problem]:
         if image and not (len(image) <= MAX_PINNED_IMAGE and re.fullmatch(PINNED_IMAGE_PATTERN, image)):
             yield Problem(f"{path}.image", NEEDS_DIGEST)
         return
-    if image:
-        yield Problem(f"{path}.image", ONLY_AT_SITES)
-    if group.gpus:
-        yield Problem(f"{path}.gpus", ONLY_AT_SITES)
-    if group.resources:
-        yield Problem(f"{path}.resources", ONLY_AT_SITES)
+    for name, is_set in {"image": image, "gpus": group.gpus, "resources": group.resources}.items():
+        if is_set:
+            yield Problem(f"{path}.{name}", ONLY_AT_SITES)
 
 
 def unapprovable(spec: FederatedJobSpec, *, on_cluster: bool) -> Iterator[Problem]:
     """Yield the settings that sites cannot approve, or would all refuse. The CRD states these rules in CEL, too."""
-    if federation_of(spec) is None:
+    if (group := federation_group(spec)) is None:
         return
+    path = f"spec.clientGroups[{spec.client_groups.index(group)}]"
     if project_of(spec):
         yield from _project_problems(spec)
-    yield from _image_problems(spec)
+    if group.image is not None:
+        yield from _image_problems(f"{path}.image", spec)
     if has_server_app(spec):
         cause = "a ServerApp chooses the settings of each round, so the sites of a federation cannot approve them"
         yield Problem("spec.clientGroups", f"{cause}; run the app as a manifest, from `fedjob init --flower`")
     if on_cluster:
-        yield from _cluster_problems(spec)
+        yield from _cluster_problems(f"{path}.data", spec, group)
 
 
-def _cluster_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
+def _cluster_problems(data_path: str, spec: FederatedJobSpec, group: ClientGroup) -> Iterator[Problem]:
     """Yield what no site takes from a cluster. `fedjob run` learns of the last three from the sites' offers."""
     if spec.model.init_from is not None and spec.model.init_from.federated_job is None:
         yield Problem("spec.model.initFrom", NO_INITIAL_FILE)
-    group = federation_group(spec)
-    assert group is not None
     data = effective_data(spec.data, group.data)
-    data_path = f"spec.clientGroups[{spec.client_groups.index(group)}].data"
     if data.path is not None:
         yield Problem(f"{data_path}.path", NO_DATA_PATH)
     if (data.partition or data.max_train_samples or data.max_test_samples) and data.name not in DIVISIBLE_DATA:
@@ -139,12 +135,8 @@ def _evaluator_lacks_data(spec: FederatedJobSpec, group: ClientGroup) -> bool:
     return follows_sites and not has_own_settings and any(CLAIM_FOLDER in argument for argument in group.args or ())
 
 
-def _image_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
+def _image_problems(path: str, spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield an image for a job that no site runs in a training pod."""
-    group = federation_group(spec)
-    if group is None or group.image is None:
-        return
-    path = f"spec.clientGroups[{spec.client_groups.index(group)}].image"
     if not traits(spec).trains or traits(spec).has_queries:
         yield Problem(path, f"is for training pods, but sites run {algorithm_title(spec)} without one; remove it")
     elif spec.training.vectorize:

@@ -14,7 +14,7 @@ from fedjob_operator._api.common_metadata import refused_keys
 from fedjob_operator._api.problems import Problem, not_built_in
 from fedjob_operator._api.resolve import data_sections, data_set_name, has_on_demand_pods, scripts_of
 from fedjob_operator._api.same_rows import same_rows_problems
-from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
+from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import LateJoiners, as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._validation.code import cluster_code_problems
@@ -129,27 +129,24 @@ def local_problems(job: FederatedJob, strategies: Collection[str] = STRATEGIES.k
 
 def local_notes(job: FederatedJob) -> list[Problem]:
     """Return the fields that `fedjob run` ignores because they are about pods and volumes."""
-    paths = []
-    for index, group in enumerate(job.spec.client_groups):
-        paths += [f"spec.clientGroups[{index}].{name}" for name in _cluster_fields_of_group(group)]
-    paths += [f"spec.{name}" for name in _cluster_fields(job.spec)]
+    paths = [f"spec.{name}" for name, is_set in _cluster_fields(job.spec).items() if is_set]
     notes = [Problem(path, "is ignored by `fedjob run`") for path in paths]
     return [*notes, *ignored_results_fields(job.spec)]
 
 
-def _cluster_fields_of_group(group: ClientGroup) -> list[str]:
-    fields = {
-        "image": group.image and not group.external,  # the sites of a federation get theirs
-        "resources": group.resources and not group.external,
-        "volumeClaimTemplates": group.volume_claim_templates,
-        "template": group.template,
-        "external.tokenSecretRef": group.external and group.external.token_secret_ref,
-    }
-    return [name for name, is_set in fields.items() if is_set]
-
-
-def _cluster_fields(spec: FederatedJobSpec) -> list[str]:
-    fields = {
+def _cluster_fields(spec: FederatedJobSpec) -> dict[str, object]:
+    """Return, for each field that only a cluster follows, whether it is set."""
+    of_groups: dict[str, object] = {}
+    for index, group in enumerate(spec.client_groups):
+        path = f"clientGroups[{index}]"
+        of_groups |= {
+            f"{path}.image": group.image and not group.external,  # the sites of a federation get theirs
+            f"{path}.resources": group.resources and not group.external,
+            f"{path}.volumeClaimTemplates": group.volume_claim_templates,
+            f"{path}.template": group.template,
+            f"{path}.external.tokenSecretRef": group.external and group.external.token_secret_ref,
+        }
+    return of_groups | {
         # A script's draft has it, and the run's folder does keep its state.
         "clientState": spec.client_state and not scripts_of(spec),
         "code": spec.code and spec.code.config_map,
@@ -165,7 +162,6 @@ def _cluster_fields(spec: FederatedJobSpec) -> list[str]:
         "serve": spec.serve.replicas,
         "ttlSecondsAfterFinished": spec.ttl_seconds_after_finished is not None,
     }
-    return [name for name, is_set in fields.items() if is_set]
 
 
 def _opened_locations(spec: FederatedJobSpec) -> Iterator[tuple[str, str]]:

@@ -19,7 +19,8 @@ from fedjob_operator._api.resolve import (
     traits,
 )
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.types import EvaluationMode, dump
+from fedjob_operator._api.types import EvaluationMode
+from fedjob_operator._validation.training import loop_settings
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol.aggregator_api import Weighting
@@ -35,7 +36,6 @@ NO_WEIGHT_RATIO: Final = (
     "needs the numbers of examples before a round, which scripts and clientPods PerRound do not tell; "
     "use spec.strategy.maxExamples"
 )
-_LOOP_SETTINGS: Final = ("mixedPrecision", "gradientAccumulation", "maxGradNorm")
 
 
 def script_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
@@ -78,7 +78,8 @@ def script_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
             cause = f"{algorithm_title(spec)} has queries within a round, which a script cannot answer"
             yield Problem(f"{path}.trainer", f"{cause}; use another strategy, or a TorchTrainer")
     if scripts:
-        yield from _training_problems(spec)
+        message = "does not reach the training loop of a script; remove it, and set that in the script or its args"
+        yield from (Problem(setting, message) for setting in loop_settings(spec))
 
 
 def evaluator_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
@@ -89,11 +90,3 @@ def evaluator_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     if has_evaluator and group.gpus and group.device is not Device.CPU and spec.evaluation.gpus < ranks:
         cause = f"{spec.evaluation.gpus}, but the evaluator runs the script of {group.name} with {ranks} processes"
         yield Problem("spec.evaluation.gpus", f"{cause}; set it to {ranks}, or set spec.evaluation.modes to [Clients]")
-
-
-def _training_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
-    settings = dump(spec.training)
-    for name in _LOOP_SETTINGS:
-        if name in settings:
-            remedy = "remove it, and set that in the script or its args"
-            yield Problem(f"spec.training.{name}", f"does not reach the training loop of a script; {remedy}")

@@ -41,8 +41,14 @@ def table_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         for name, message in strategy_rules_of(spec).data_parameter_problems(data.parameters or {}):
             yield Problem(f"{path}.parameters.{name}", message)
     if built_in_model(spec).outcome is Outcome.NONE:
-        for path in _fields_that_need_a_model(spec):
-            yield Problem(path, "needs a model, but it is none; remove it")
+        with_model = {
+            "spec.model.initFrom": spec.model.init_from,
+            "spec.evaluation.data": spec.evaluation.data,
+            "spec.objective": spec.objective,
+            "spec.serve.replicas": spec.serve.replicas,
+        }
+        message = "needs a model, but it is none; remove it"
+        yield from (Problem(field, message) for field, is_set in with_model.items() if is_set)
 
 
 def _strategy_mismatch(spec: FederatedJobSpec) -> str | None:
@@ -83,14 +89,3 @@ def _unreadable_data(spec: FederatedJobSpec) -> Iterator[Problem]:
         remedy = f"use the model {' or '.join(readers)}" if readers else "use a trainer of your own"
         message = f"the model {spec.model.name} cannot read {data_set}; {remedy}"
         yield Problem(f"{data_name_path(index, group)}.name", message)
-
-
-def _fields_that_need_a_model(spec: FederatedJobSpec) -> Iterator[str]:
-    if spec.model.init_from:
-        yield "spec.model.initFrom"
-    if spec.evaluation.data:
-        yield "spec.evaluation.data"
-    if spec.objective:
-        yield "spec.objective"
-    if spec.serve.replicas:
-        yield "spec.serve.replicas"

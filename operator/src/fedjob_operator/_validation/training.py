@@ -13,12 +13,14 @@ from typing import Final
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import algorithm_title, has_flower_app, scripts_of, traits
 from fedjob_operator._api.spec import FederatedJobSpec, built_in_model_name
+from fedjob_operator._api.types import dump
 from fedjob_operator._api.workload import rules_of, strategy_rules_of
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.builtin import MODEL_TRAITS, MODELS
 
 STEPS_OR_EPOCHS: Final = "takes the place of epochs; remove one of them"
 DENSE_MODELS: Final = tuple(name for name, model in MODEL_TRAITS.items() if model.is_dense)
+_LOOP_SETTINGS: Final = ("mixedPrecision", "gradientAccumulation", "maxGradNorm")
 
 
 def local_steps_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
@@ -71,15 +73,14 @@ def why_no_steps(spec: FederatedJobSpec) -> str | None:
 
 def torch_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield a problem for each setting of a `TorchTrainer` that is set, but would have no effect."""
-    cause = _why_ignored(spec)
-    if cause is None:
-        return
-    if spec.training.mixed_precision:
-        yield Problem("spec.training.mixedPrecision", f"{cause}; remove it")
-    if spec.training.gradient_accumulation:
-        yield Problem("spec.training.gradientAccumulation", f"{cause}; remove it")
-    if spec.training.max_grad_norm:
-        yield Problem("spec.training.maxGradNorm", f"{cause}; remove it")
+    if cause := _why_ignored(spec):
+        yield from (Problem(path, f"{cause}; remove it") for path in loop_settings(spec))
+
+
+def loop_settings(spec: FederatedJobSpec) -> list[str]:
+    """Return the paths of the given settings that only the training loop of a `TorchTrainer` follows."""
+    given = dump(spec.training)
+    return [f"spec.training.{name}" for name in _LOOP_SETTINGS if name in given]
 
 
 def _why_ignored(spec: FederatedJobSpec) -> str | None:

@@ -77,10 +77,7 @@ def _partial_participation(spec: FederatedJobSpec) -> list[str]:
         "spec.minClients": min_clients(spec),
     }
     capacity = sum(map(group_capacity, spec.client_groups))
-    for path, count in counts.items():
-        if count < capacity:
-            return [path]
-    return []
+    return [path for path, count in counts.items() if count < capacity][:1]
 
 
 def _weighting_fields(spec: FederatedJobSpec) -> Iterator[str]:
