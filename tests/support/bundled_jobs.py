@@ -12,6 +12,7 @@ from typing import Any
 from fedjob_protocol._user_code.building import Built, build_bundle
 from fedjob_protocol._user_code.installation import install_bundle
 from fedjob_protocol._user_code.packages.activation import package_variables
+from fedjob_protocol._user_code.preparation import Recipe
 
 UV = Path(sys.executable).with_name("uv")
 _BACKEND = """
@@ -65,8 +66,9 @@ class BundledJob:
         """Write the requirements and the script that are given, and build the bundle."""
         self.write({name: text for name, text in (("needs.txt", needs), ("train.py", script)) if text is not None})
         defaults = {"requirements": "needs.txt", "scripts": ["train.py"], "modules": [], "index_url": self.index_url}
+        recipe = Recipe(folder=str(self.folder), **defaults | options)
         with tempfile.TemporaryDirectory(dir=self.folder) as scratch:
-            self.built = build_bundle(self.files, self.bundle, uv=UV, scratch=Path(scratch), **defaults | options)
+            self.built = build_bundle(self.files, self.bundle, recipe, uv=UV, scratch=Path(scratch))
         return self.built
 
     def install(self) -> dict[str, str]:

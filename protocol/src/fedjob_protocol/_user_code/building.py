@@ -26,6 +26,7 @@ from fedjob_protocol._user_code.packages.manifest import MANIFEST_FILE, PackageM
 from fedjob_protocol._user_code.packages.resolver import Era
 from fedjob_protocol._user_code.packages.uv import Uv, UvError, users_environment
 from fedjob_protocol._user_code.packages.wheelhouse import Wheel, Wheelhouse
+from fedjob_protocol._user_code.preparation import Recipe
 from fedjob_protocol._user_code.requirements import OWN_PACKAGES, check_python, parse_requirements, read_listed, unmet
 from fedjob_protocol._user_code.settings import FETCHED_VARIABLE, installed_variables
 
@@ -52,52 +53,37 @@ class Built:
     """Sentences on all that was listed but is not installed, or could not be tested."""
 
 
-def build_bundle(  # noqa: PLR0913
-    files: Path,
-    target: Path,
-    *,
-    requirements: str | None,
-    scripts: Sequence[str],
-    modules: Sequence[str],
-    uv: Path,
-    scratch: Path,
-    index_url: str | None,
-    pins: str | None = None,
-) -> Built:
+def build_bundle(files: Path, target: Path, recipe: Recipe, *, uv: Path, scratch: Path) -> Built:
     """Write the bundle of a job. Equal code and an unchanged index give an equal bundle.
 
     Args:
         files: The folder of the code, after `fetch_git_requirements`. It is only read.
         target: The file to write.
-        requirements: The value of ``code.requirements``.
-        scripts: The paths of the job's training scripts.
-        modules: The user's modules that run inside fedjob's programs. Without any, the lock may replace PyTorch.
+        recipe: The job's requirements, and the scripts and modules that have to start.
         uv: The program, which only requirements need.
         scratch: An empty folder with room for the wheels twice, and for their installed files.
-        index_url: The administrator's index, which is then the only one.
-        pins: An earlier lock of the job, whose versions are kept.
 
     Raises:
         CodeError: The requirements cannot be met, or an import fails.
     """
-    if requirements is None:
-        imports = library_imports(files, scripts, modules)
-        trial = _Trial(files=files, target=target, scratch=scratch, scripts=scripts, imports=imports)
+    if recipe.requirements is None:
+        imports = library_imports(files, recipe.scripts, recipe.modules)
+        trial = _Trial(files=files, target=target, scratch=scratch, scripts=recipe.scripts, imports=imports)
         digest, notes = trial.run({})
         return Built(digest=digest, lock=None, notes=tuple(notes))
-    listed = read_listed(files, requirements)
-    check_python(listed, requirements)
-    listed.constraints += parse_requirements(pins or "", "status.code.lock")
-    if index_url and (others := listed.indexes.named - {index_url}):
-        problem = f"{requirements} names the index {min(others)}, but this cluster allows only {index_url}"
-        raise CodeError(Reason.INVALID_REQUIREMENTS, f"{problem}; remove that line")
-    program = Uv(program=uv, scratch=scratch, index_url=index_url or PYPI.url, indexes=listed.indexes)
+    listed = read_listed(files, recipe.requirements)
+    check_python(listed, recipe.requirements)
+    listed.constraints += parse_requirements(recipe.pins or "", "status.code.lock")
+    if recipe.index_url and (others := listed.indexes.named - {recipe.index_url}):
+        problem = f"names the index {min(others)}, but this cluster allows only {recipe.index_url}"
+        raise CodeError(Reason.INVALID_REQUIREMENTS, f"{recipe.requirements} {problem}; remove that line")
+    program = Uv(program=uv, scratch=scratch, index_url=recipe.index_url or PYPI.url, indexes=listed.indexes)
     program.check_access(required.name for required in unmet(listed.required))
     wheelhouse = Wheelhouse(uv=program, files=files)
-    locker = Locker(listed=listed, wheelhouse=wheelhouse, is_for_scripts=bool(scripts) and not modules)
+    locker = Locker(listed=listed, wheelhouse=wheelhouse, is_for_scripts=bool(recipe.scripts) and not recipe.modules)
     projects = [package.location for package in locker.direct if package.is_path]
-    imports = library_imports(files, scripts, modules, projects)
-    trial = _Trial(files=files, target=target, scratch=scratch, scripts=scripts, imports=imports)
+    imports = library_imports(files, recipe.scripts, recipe.modules, projects)
+    trial = _Trial(files=files, target=target, scratch=scratch, scripts=recipe.scripts, imports=imports)
     notes = [*excluded_notes(listed), *listed.notes]
     try:
         built = _with_packages(trial, locker)

@@ -9,12 +9,12 @@ import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._user_code.errors import CodeError, quoted
@@ -128,11 +128,10 @@ class _Repository:
     def write(self, source: GitSource, target: Path) -> list[str]:
         """Write the files, and return what was left out."""
         path = "/".join(part for part in (source.path or "").split("/") if part not in ("", "."))
-        command = self._command("cat-file", "--batch", "--follow-symlinks")
         pipe = subprocess.PIPE
         with (
             tempfile.TemporaryDirectory(dir=target.parent, ignore_cleanup_errors=True) as unfinished,
-            subprocess.Popen(command, env=self._environment(), stdin=pipe, stdout=pipe) as process,  # noqa: S603
+            self._start(["cat-file", "--batch", "--follow-symlinks"], stdin=pipe, stdout=pipe) as process,
         ):
             assert process.stdin is not None
             assert process.stdout is not None
@@ -149,13 +148,7 @@ class _Repository:
     def _run(self, *arguments: str) -> str | None:
         """Run git within the limits of time and size, and return its message if it fails."""
         with tempfile.TemporaryFile() as output:
-            process = subprocess.Popen(  # noqa: S603 - no shell, and the source was checked
-                self._command(*arguments),
-                env=self._environment(),
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-            )
+            process = self._start(arguments, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
             try:
                 is_in_time = self._await(process)
             finally:
@@ -186,11 +179,10 @@ class _Repository:
                 size += file.stat().st_size
         return size
 
-    def _command(self, *arguments: str) -> list[str]:
+    def _start(self, arguments: Sequence[str], **streams: Any) -> subprocess.Popen[bytes]:
         settings = {**_SETTINGS, **self.access.settings}
         options = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
-        return [self.program, f"--git-dir={self.folder}", *options, *arguments]
-
-    def _environment(self) -> dict[str, str]:
+        command = [self.program, f"--git-dir={self.folder}", *options, *arguments]
         inherited = {name: value for name, value in os.environ.items() if not _OF_ANOTHER_REPOSITORY.fullmatch(name)}
-        return {**inherited, "LC_ALL": "C", "GIT_TERMINAL_PROMPT": "0", **self.access.variables}
+        environment = {**inherited, "LC_ALL": "C", "GIT_TERMINAL_PROMPT": "0", **self.access.variables}
+        return subprocess.Popen(command, env=environment, **streams)  # noqa: S603 - no shell, and the source was checked

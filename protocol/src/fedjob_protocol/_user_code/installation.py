@@ -23,7 +23,6 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._runtime.environment import PACKAGES_VARIABLE
 from fedjob_protocol._user_code.bundle import extract_bundle
-from fedjob_protocol._user_code.contents import Contents, bundle_contents
 from fedjob_protocol._user_code.errors import CodeError, quoted
 from fedjob_protocol._user_code.packages import startup
 from fedjob_protocol._user_code.packages.activation import NOT_FOR_PROGRAMS_FILE, STARTUP_FILE
@@ -36,8 +35,6 @@ from fedjob_protocol._user_code.packages.dependencies import (
 )
 from fedjob_protocol._user_code.packages.manifest import MANIFEST_FILE, PackageManifest
 from fedjob_protocol._user_code.settings import FETCHED_VARIABLE, installed_variables
-
-__all__ = ["Contents", "bundle_contents", "install_bundle", "unfit_wheels"]
 
 _MAX_NAMED: Final = 8
 _DAMAGED: Final = (

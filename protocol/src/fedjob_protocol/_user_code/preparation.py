@@ -7,6 +7,7 @@
     install  downloads it in each further pod, and unpacks it. An aggregator also keeps it on its volume.
 """
 
+from pathlib import Path
 from typing import Final
 
 from pydantic import Field
@@ -61,11 +62,18 @@ class Recipe(Answer):
     scripts: tuple[str, ...] = ()
     """The trainers whose imports are checked, if the code has them."""
     modules: tuple[str, ...] = ()
-    """The modules that are imported as a check."""
+    """The modules that run inside fedjob's programs, and are checked too. Without any, the lock may replace PyTorch."""
     requirements: str | None = None
+    """The value of ``code.requirements``."""
     index_url: str | None = None
+    """The administrator's index, which is then the only one."""
     pins: str | None = None
-    """The lock of an earlier bundle of the job, whose versions stay."""
+    """The lock of an earlier bundle of the job, whose versions and commits stay."""
+
+    @property
+    def secret_folder(self) -> Path | None:
+        """`secret` as a path."""
+        return Path(self.secret) if self.secret else None
 
 
 class Download(Answer):

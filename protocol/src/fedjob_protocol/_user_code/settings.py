@@ -48,19 +48,9 @@ def entry_modules(trainer: str, apps: Iterable[object]) -> list[str]:
     return [reference.partition(":")[0] for reference in references if isinstance(reference, str)]
 
 
-def dockerfile(
-    packages: Iterable[str] = (),
-    copies: Iterable[str] = (),
-    *,
-    has_torch: bool = False,
-    requirements: str | None = None,
-) -> list[str]:
-    """Return the lines of a Dockerfile that adds packages, those in a file, and other files to a client image."""
+def dockerfile(packages: Iterable[str] = (), copies: Iterable[str] = (), *, has_torch: bool = False) -> list[str]:
+    """Return the lines of a Dockerfile that adds packages and files to a client image."""
     lines = [f"FROM fedjob.invalid/{'client-torch' if has_torch else 'client'}:{__version__}"]
-    words = sorted(packages)
-    if requirements:
-        lines.append(f"COPY {requirements} /opt/requirements.txt")
-        words += ["-r", "/opt/requirements.txt"]
-    if names := " ".join(words):
+    if names := " ".join(sorted(packages)):
         lines += ["USER root", f"RUN pip install --no-cache-dir {names}", "USER 10001:10001"]
     return [*lines, *(f"COPY {name} /opt/trainer/{name}" for name in sorted(copies))]

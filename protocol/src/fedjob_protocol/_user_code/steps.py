@@ -62,28 +62,16 @@ def _fetch(task: CodeTask, scratch: Path, _environment: Environment) -> None:
     if recipe.for_sites:
         notes += keep_site_files(folder / _FILES, recipe.for_sites, recipe.requirements)
     if recipe.requirements:
-        url = recipe.git.url if recipe.git else None
-        fetch_git_requirements(
-            folder / _FILES,
-            recipe.requirements,
-            code_url=url,
-            secret=_secret(recipe),
-            scratch=scratch,
-            pins=recipe.pins,
-        )
+        fetch_git_requirements(folder / _FILES, recipe, scratch)
         # The next container may have the user's own image, which needs no uv.
         shutil.copy(shutil.which(_UV) or _UV, folder / _UV)
     (folder / _NOTES).write_text("\n".join(notes), encoding="utf-8")
 
 
-def _secret(recipe: Recipe) -> Path | None:
-    return Path(recipe.secret) if recipe.secret else None
-
-
 def _fetch_commit(recipe: Recipe, files: Path, scratch: Path) -> list[str]:
     """Write the files of the commit, and return notes on those that the bundle will lack."""
     assert recipe.git is not None
-    access = pod_access(recipe.git.url, _secret(recipe), scratch)
+    access = pod_access(recipe.git.url, recipe.secret_folder, scratch)
     left_out = fetch(recipe.git, files, access)
     _log.info("fetched commit %s of %s", recipe.git.commit, recipe.git.url)
     for entry in left_out:
@@ -127,17 +115,9 @@ def _make_bundle(recipe: Recipe, store: Path, scratch: Path) -> Receipt:
     folder = Path(recipe.folder)
     files = folder / _FILES
     bundle = store / _ARCHIVE
-    built = build_bundle(
-        files,
-        bundle,
-        requirements=recipe.requirements,
-        scripts=[script for script in recipe.scripts if (files / script).is_file()],
-        modules=recipe.modules,
-        uv=folder / _UV,
-        scratch=scratch,
-        index_url=recipe.index_url,
-        pins=recipe.pins,
-    )
+    scripts = tuple(script for script in recipe.scripts if (files / script).is_file())
+    recipe = recipe.model_copy(update={"scripts": scripts})
+    built = build_bundle(files, bundle, recipe, uv=folder / _UV, scratch=scratch)
     digest = built.digest
     if recipe.archive_digest and not recipe.requirements:  # it keeps the digest that sites may have approved
         shutil.copyfile(folder / _ARCHIVE, bundle)
