@@ -27,11 +27,8 @@ def field_descriptions(model: type[BaseModel]) -> dict[str, str]:
 
 def _docstring_of_field(model: type[BaseModel], name: str) -> str | None:
     """Return the docstring from the nearest class that declares the field."""
-    for base in model.__mro__:
-        docstrings = _docstrings_of_class(base)
-        if name in docstrings:
-            return docstrings[name]
-    return None
+    by_class = map(_docstrings_of_class, model.__mro__)
+    return next((docstrings[name] for docstrings in by_class if name in docstrings), None)
 
 
 @lru_cache(maxsize=64)
@@ -63,15 +60,12 @@ def _classes(parent: ast.AST, prefix: str = "") -> Iterator[tuple[str, ast.Class
 def _attribute_docstrings(node: ast.ClassDef) -> dict[str, str | None]:
     """Map each annotated attribute of a class to its docstring, or to ``None``."""
     docstrings: dict[str, str | None] = {}
-    for statement, following in pairwise([*node.body, None]):
-        if isinstance(statement, ast.AnnAssign) and isinstance(statement.target, ast.Name):
-            docstrings[statement.target.id] = _as_docstring(following)
+    for statements in pairwise([*node.body, None]):
+        match statements:
+            case ast.AnnAssign(ast.Name(name)), ast.Expr(ast.Constant(str(text))):
+                docstrings[name] = inspect.cleandoc(text)
+            case ast.AnnAssign(ast.Name(name)), _:
+                docstrings[name] = None
+            case _:
+                pass
     return docstrings
-
-
-def _as_docstring(statement: ast.stmt | None) -> str | None:
-    match statement:
-        case ast.Expr(value=ast.Constant(value=str(text))):
-            return inspect.cleandoc(text)
-        case _:
-            return None

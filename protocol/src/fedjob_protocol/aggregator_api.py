@@ -92,7 +92,7 @@ class Member(Answer):
     is_lost: bool
     is_contested: bool = False
     """True if another program with the same token or secret was refused in the last minutes."""
-    mismatch: ShortText | None = Field(default=None, exclude_if=lambda mismatch: mismatch is None)
+    mismatch: ShortText | None = Field(default=None, exclude_if=is_absent)
     """Both versions of the protocol, if it speaks another one than the aggregator."""
 
 
@@ -248,7 +248,7 @@ class Participant(Message):
 
     client: ClientIndex
     name: Name
-    labels: LabelCounts | None = Field(default=None, exclude_if=lambda labels: labels is None)
+    labels: LabelCounts | None = Field(default=None, exclude_if=is_absent)
     """Class counts for the round log, if the client trains on a part of a shared data set."""
 
 
@@ -358,9 +358,7 @@ class TrainingReport(Provenance):
     epochs: Annotated[tuple[dict[Line, float], ...], Field(max_length=MAX_EPOCH_METRICS)] = ()
     """Training metrics after each epoch, with its number as ``epoch``. Of many epochs, an even selection that ends with
     the last one."""
-    machine: Line | None = Field(
-        default=None, max_length=MAX_MACHINE_LENGTH, exclude_if=lambda machine: machine is None
-    )
+    machine: Line | None = Field(default=None, max_length=MAX_MACHINE_LENGTH, exclude_if=is_absent)
     """Processor, linear algebra kernels and threads of the client, which the bits of an update depend on. Absent from
     round 0 of clients that only pass on a model."""
     unread: tuple[Name, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
@@ -389,7 +387,7 @@ class Contribution(TrainingReport):
     """Seconds from the opening of the attempt until the update was folded."""
     transfer_seconds: float
     """Duration of the upload. That of a masked input counts from the roster, and includes the masking."""
-    labels: LabelCounts | None = Field(default=None, exclude_if=lambda labels: labels is None)
+    labels: LabelCounts | None = Field(default=None, exclude_if=is_absent)
 
 
 class RefusedUpdate(Answer):
@@ -477,7 +475,7 @@ class ClientEvaluation(Answer):
 
     client: ClientIndex
     examples: int | None = Field(default=None, ge=0)
-    weight: int | None = Field(default=None, exclude_if=lambda weight: weight is None)
+    weight: int | None = Field(default=None, exclude_if=is_absent)
     """Number of examples that the metrics count with, if lower than `examples`."""
     metrics: Metrics = Field(default_factory=dict)
     problem: ShortText | None = None

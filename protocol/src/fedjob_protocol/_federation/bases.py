@@ -18,13 +18,7 @@ def matching_base(listed: Iterable[str], base: object, revision: object) -> str 
 
     An entry with the same revision wins. Otherwise the first one counts for which the job or the entry states none.
     """
-    compatible = []
-    for entry in listed:
-        name, listed_revision = split_base(entry)
-        if name != base:
-            continue
-        if listed_revision == revision:
-            return entry
-        if listed_revision is None or revision is None:
-            compatible.append(entry)
-    return compatible[0] if compatible else None
+    revisions = {entry: split_base(entry)[1] for entry in listed if split_base(entry)[0] == base}
+    same = [entry for entry, stated in revisions.items() if stated == revision]
+    compatible = [entry for entry, stated in revisions.items() if stated is None or revision is None]
+    return next(iter(same or compatible), None)

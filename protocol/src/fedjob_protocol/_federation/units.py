@@ -55,11 +55,9 @@ def used_columns(config: ClientConfig, columns: Columns) -> set[str]:
     if config.privacy and config.privacy.columns:
         inputs = {name_key(column.name) for column in config.privacy.columns}
     else:
-        usable = set()
-        for key, by_site in columns.items():
-            if all(column.kind not in UNUSABLE for column in by_site.values()):  # no date, identifier or free text
-                usable.add(key)
-        inputs = usable - listed_keys(config, "ignore")
+        # Dates, identifiers and free text are unusable.
+        unusable = {key for key, by_site in columns.items() for column in by_site.values() if column.kind in UNUSABLE}
+        inputs = columns.keys() - unusable - listed_keys(config, "ignore")
     with suppress(ValueError, MissingWorkloadError):  # the sites refuse a job that does not fit these columns
         if chosen_by_workload := policy_of(config).column_use(config, inputs):  # as by a study's formula
             return set(chosen_by_workload.keys)

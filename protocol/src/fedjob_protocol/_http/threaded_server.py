@@ -38,9 +38,7 @@ class ThreadedServer(ThreadingHTTPServer):
         try:
             self.socket = listen(str(host) or ALL_IPV4, port, option=self.port_option)
         except CannotListenError as error:
-            failure = _BindError(str(error))
-            failure.errno = getattr(error.__cause__, "errno", None)
-            raise failure from error
+            raise _BindError(str(error)) from error
         self.socket.setblocking(True)
         self._connections: list[socket.socket] = []
         address = self.socket.getsockname()[:2]

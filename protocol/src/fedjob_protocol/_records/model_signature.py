@@ -164,17 +164,13 @@ def _plain(meaning: Meaning) -> Meaning:
 
 def _difference(first: Meaning, second: Meaning) -> tuple[str, str] | None:
     """Word how two signatures contradict each other, as the texts before and after the sites' names; else ``None``."""
-    if first.classes and second.classes:
-        how = _other_classes(first.classes, second.classes)
-        if how:
-            detail = f": {how}, and each client's log lists its own; {CLASSES_REMEDY}"
-            return "the classes are numbered differently", detail
+    if first.classes and second.classes and (how := _other_classes(first.classes, second.classes)):
+        detail = f": {how}, and each client's log lists its own; {CLASSES_REMEDY}"
+        return "the classes are numbered differently", detail
     if first.base and second.base and first.base != second.base:
         return "the base model differs", f": their trainers have another base_digest; {BASE_REMEDY}"
-    if first.frozen and second.frozen:
-        how = _other_frozen(first.frozen, second.frozen)
-        if how:
-            return "the base model differs", f": their frozen parameters have other {how}; {BASE_REMEDY}"
+    if first.frozen and second.frozen and (how := _other_frozen(first.frozen, second.frozen)):
+        return "the base model differs", f": their frozen parameters have other {how}; {BASE_REMEDY}"
     return None
 
 

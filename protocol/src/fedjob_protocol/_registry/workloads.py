@@ -92,17 +92,12 @@ def part_of_job(
     return base()
 
 
-def part_of_data(name: PartName, base: type[Part], data: str | None) -> Part:
-    """Import a part of the workload that reads a data set, for a question that no model or algorithm changes."""
-    return part_of_job(name, base, None, None, data)
-
-
 def part_of_tables(name: PartName, base: type[Part]) -> Part:
     """Import a part of the workload of tables, or return the defaults of ``base`` if that is not installed.
 
     This is for programs that cannot tell a job's data set, since a custom trainer or a site's policy may choose it.
     """
-    return part_of_data(name, base, TABLE) if is_installed(WORKLOAD_OF_DATA[TABLE]) else base()
+    return part_of_job(name, base, None, None, TABLE) if is_installed(WORKLOAD_OF_DATA[TABLE]) else base()
 
 
 def require_built_in(name: str) -> None:

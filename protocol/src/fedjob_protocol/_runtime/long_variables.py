@@ -25,10 +25,8 @@ def as_variables(name: str, text: str) -> dict[str, str]:
         return {name: text}
     packed = base64.b64encode(zlib.compress(text.encode())).decode()
     parts = [packed[start : start + PART_BYTES] for start in range(0, len(packed), PART_BYTES)]
-    variables = {name: f'{{"{_KEY}":{len(parts)}}}'}
-    for number, part in enumerate(parts):
-        variables[f"{name}_PART_{number}"] = part
-    return variables
+    numbered = {f"{name}_PART_{number}": part for number, part in enumerate(parts)}
+    return {name: f'{{"{_KEY}":{len(parts)}}}', **numbered}
 
 
 def long_variable(environment: Mapping[str, str], name: str) -> str:

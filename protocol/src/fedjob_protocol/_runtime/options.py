@@ -82,11 +82,8 @@ class _Environment(config.Env):
                 continue
             variable = self.prefix + argument.name.removeprefix("--").replace("-", "_").upper()
             other_variables = argument.parameter.env_var or ()
-            argument.tokens = []
-            for name in (variable, *other_variables):
-                if value := os.environ.get(name):
-                    argument.tokens = [Token(keyword=name, value=value, source="env")]
-                    break
+            set_names = [name for name in (variable, *other_variables) if os.environ.get(name)]
+            argument.tokens = [Token(keyword=name, value=os.environ[name], source="env") for name in set_names[:1]]
 
 
 def program(name: str, *, prefix: str = "FEDJOB_", epilogue: str | None = None) -> App:

@@ -151,11 +151,8 @@ def reaches_others(host: str) -> bool:
         resolved = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except OSError:
         return False  # `listen` reports it
-    addresses = []
-    for _family, _kind, _protocol, _name, socket_address in resolved:
-        ip, _, _zone = str(socket_address[0]).partition("%")  # as in fe80::1%eth0
-        addresses.append(ipaddress.ip_address(ip))
-    return not all(address.is_loopback for address in addresses)
+    addresses = (str(address[0]).partition("%")[0] for *_, address in resolved)  # without a zone, as in fe80::1%eth0
+    return not all(ipaddress.ip_address(address).is_loopback for address in addresses)
 
 
 def check_reach(host: str, problem: str, *, is_insecure: bool) -> None:

@@ -65,10 +65,8 @@ def compiled_code_folder(environment: Mapping[str, str], compiler: str = "numba"
     cache = environment.get("XDG_CACHE_HOME")
     if not cache and environment.get("HOME"):
         cache = f"{environment['HOME']}/.cache"
-    if cache:
-        folder = Path(cache, "fedjob", compiler)
-        if _make_private(folder):
-            return folder
+    if cache and _make_private(folder := Path(cache, "fedjob", compiler)):
+        return folder
     return _temporary_folder(compiler)
 
 

@@ -120,12 +120,8 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
     @override
     def announced(self, names: Iterable[str]) -> tuple[str, ...]:
         names = set(names)
-        announced = own_names(names)  # the custom metrics
-        if UNCOUNTED in names:
-            announced += (UNCOUNTED,)
-        if _HELD_OUT in names:
-            announced += (_HELD_OUT,)
-        return announced[:MAX_METRICS]
+        markers = [marker for marker in (UNCOUNTED, _HELD_OUT) if marker in names]
+        return (*own_names(names), *markers)[:MAX_METRICS]
 
     @override
     def update(self, state: EvaluationInquiry, totals: Totals) -> EvaluationInquiry:
@@ -157,13 +153,10 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
         if self.weight_limit is None:
             return list(answers)
         limit = self.weight_limit([answer.examples for answer in answers if answer.examples])
-        limited = []
-        for answer in answers:
-            if limit and (answer.examples or 0) > limit:
-                limited.append(answer.model_copy(update={"weight": limit}))
-            else:
-                limited.append(answer)
-        return limited
+        return [
+            answer.model_copy(update={"weight": limit}) if limit and (answer.examples or 0) > limit else answer
+            for answer in answers
+        ]
 
 
 def _masked_result(state: EvaluationInquiry, totals: Totals, failed: Sequence[ClientEvaluation]) -> PooledMetrics:
@@ -172,10 +165,8 @@ def _masked_result(state: EvaluationInquiry, totals: Totals, failed: Sequence[Cl
     problem = _answers_problem(failed, pending=state.absent, finite_names=())
     if pooled.not_finite:
         problem = NON_FINITE_METRICS + ", ".join(pooled.not_finite)
-    uncounted: list[int] = []
-    for party in state.roster:
-        if UNCOUNTED in party.names:
-            uncounted += [client for client, examples in party.examples.items() if examples == 1]
+    parties = [party for party in state.roster if UNCOUNTED in party.names]
+    uncounted = [client for party in parties for client, examples in party.examples.items() if examples == 1]
     # These clients are listed without a number of examples, which makes the job warn of an unweighted mean.
     clients = tuple(ClientEvaluation(client=client) for client in sorted(uncounted)[:MAX_CLIENT_EVALUATIONS])
     examples = totals.values.get(_HELD_OUT, sum(totals.weights.values()))

@@ -51,11 +51,7 @@ def metric_figures(view: EvaluationView) -> dict[str, int]:
 
 def own_names(figures: Iterable[str]) -> tuple[str, ...]:
     """Return the custom metrics among the entries of a party's vector, which it has to announce."""
-    names = set()
-    for entry in figures:
-        if entry.startswith(("mean/", "lost/")):
-            _, _, name = entry.partition("/")
-            names.add(name)
+    names = {entry.partition("/")[2] for entry in figures if entry.startswith(("mean/", "lost/"))}
     return tuple(sorted(names.difference(USUAL)))[:MAX_METRICS]
 
 
@@ -64,10 +60,8 @@ def metric_layout(roster: Iterable[Ready]) -> list[str]:
 
     A metric that too few parties have is left out, since its mean would reveal their values.
     """
-    parties_by_metric = Counter[str]()
-    for party in roster:
-        if party.has_examples:
-            parties_by_metric.update(set(party.names).difference(USUAL))
+    announced = (set(party.names).difference(USUAL) for party in roster if party.has_examples)
+    parties_by_metric = Counter(name for names in announced for name in names)
     custom_metrics = sorted(name for name, parties in parties_by_metric.items() if parties >= MIN_PARTIES)
     entries = ["clients", "pooled"]
     for name in (*USUAL, *custom_metrics[:MAX_METRICS]):
@@ -100,8 +94,4 @@ def _with_zeros(names: Iterable[str]) -> list[str]:
     In the vector, a sum of zero looks like an absent one. But if ``yes`` is 50, a ``trueYes`` of 0 is a real result.
     """
     companions = {"rows": ("loss",), "yes": ("trueYes", "correct"), "no": ("trueNo", "correct"), "yy": ("y",)}
-    computed = set()
-    for name in names:
-        computed.add(name)
-        computed.update(companions.get(name, ()))
-    return sorted(computed)
+    return sorted({computed for name in names for computed in (name, *companions.get(name, ()))})

@@ -43,12 +43,8 @@ def located(error: BaseException, modules: Iterable[str]) -> str:
 def is_raised_by(error: BaseException, modules: Iterable[str]) -> bool:
     """Return whether the user's modules caused an exception, and not a part of the engine that they called."""
     user_packages = _packages(modules)
-    for package in reversed(_traceback_packages(error)):
-        if package in user_packages:
-            return True
-        if package in OUR_PACKAGES:
-            return False
-    return False
+    callers = [package for package in _traceback_packages(error) if package in user_packages | OUR_PACKAGES]
+    return bool(callers) and callers[-1] in user_packages
 
 
 def is_raised_by_engine(error: BaseException) -> bool:

@@ -87,9 +87,7 @@ def check_format(path: Path) -> None:
         document = json.loads(path.read_bytes())
     except (OSError, RecursionError, ValueError):
         return
-    if not isinstance(document, dict):
-        return
-    number = document.get("format", 1)
+    number = document.get("format") if isinstance(document, dict) else None
     if isinstance(number, int) and number > FORMAT:
         problem = f"{path} has format {number}, but fedjob {__version__} reads format {FORMAT}"
         raise FolderError(Reason.UNSUPPORTED_FORMAT, f"{problem}; nothing was changed; upgrade fedjob")

@@ -101,7 +101,4 @@ class BucketConnection:
 
 def _variable(*names: str) -> str | None:
     """Return the value of the first of these environment variables that is not empty."""
-    for name in names:
-        if value := os.environ.get(name):
-            return value
-    return None
+    return next(filter(None, map(os.environ.get, names)), None)

@@ -108,20 +108,19 @@ def gpus_of(pod: object) -> int:
     return (running | peak).total() + claimed_gpus(pod)
 
 
-def _limits(container: Mapping[str, object]) -> Counter[str]:
-    limits = as_object(as_object(container.get("resources")).get("limits"))
-    return Counter({name: _count(str(value)) for name, value in limits.items() if is_gpu(name)})
+def _limits(container: Document) -> Counter[str]:
+    return Counter({name: _count(value) for name, value in _gpus(container, "limits")})
 
 
 def gpu_limits(pod: object) -> Mapping[str, str]:
     """Return the GPUs among the limits and requests of a pod's containers, by resource name."""
-    return dict(_gpus(pod, "limits") + _gpus(pod, "requests"))
-
-
-def _gpus(pod: object, kind: str) -> list[tuple[str, str]]:
     containers = entries(as_object(as_object(pod).get("spec")).get("containers"))
-    resources = (as_object(as_object(container.get("resources")).get(kind)) for container in containers)
-    return [(name, str(value)) for values in resources for name, value in values.items() if is_gpu(name)]
+    return dict(gpu for kind in ("limits", "requests") for container in containers for gpu in _gpus(container, kind))
+
+
+def _gpus(container: Document, kind: str) -> list[tuple[str, str]]:
+    values = as_object(as_object(container.get("resources")).get(kind))
+    return [(name, str(value)) for name, value in values.items() if is_gpu(name)]
 
 
 def _count(text: str) -> int:
