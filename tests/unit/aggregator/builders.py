@@ -121,7 +121,7 @@ class Driver:
         return self.apply(Offer(round=number, attempt=attempt, update=an_update(client, **changes)))
 
     def folded(self, client=0, *, attempt=1, now=101.0):
-        return self.apply(Folded(round=self.current.round, attempt=attempt, client=client, now=now))
+        return self.apply(Folded(round=self.current.round, attempt=attempt, clients=(client,), now=now))
 
     def report(self, client=0, *, attempt=1, **changes):
         self.offer(client, attempt=attempt, **changes)

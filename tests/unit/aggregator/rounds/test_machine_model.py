@@ -181,7 +181,7 @@ class History:
         assert (command.round, command.attempt) == self.sums[:2], "folded into the sums of another attempt"
         assert command.client not in self.sums[2], "folded twice"
         self.sums[2].add(command.client)
-        self.apply(self.driver.apply, Folded(**key, client=command.client, now=1.0))
+        self.apply(self.driver.apply, Folded(**key, clients=(command.client,), now=1.0))
 
     def commit(self, attempt, *, fails):
         if fails:

@@ -7,6 +7,7 @@ from which the operator decides and warns. The round log has everything.
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
+from itertools import accumulate, takewhile
 from typing import Final
 
 from fedjob_protocol._codes.metric_names import is_loss
@@ -59,13 +60,8 @@ def abridged_evaluations(evaluations: Sequence[ClientEvaluation]) -> list[Client
 
 def _num_fitting(entries: Iterable[Answer]) -> int:
     """Return how many of the first entries fit into `ROOM_BYTES`."""
-    count = size = 0
-    for entry in entries:
-        size += len(entry.model_dump_json(by_alias=True).encode())
-        if size > ROOM_BYTES:
-            break
-        count += 1
-    return count
+    totals = accumulate(len(entry.model_dump_json(by_alias=True).encode()) for entry in entries)
+    return len(list(takewhile(lambda total: total <= ROOM_BYTES, totals)))
 
 
 def _without_epochs(item: Contribution) -> Contribution:

@@ -11,6 +11,7 @@ from fedjob_aggregator._rounds.parties import Parties
 from fedjob_aggregator._rounds.queries import Queries
 from fedjob_aggregator._rounds.state import Attempt, State
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
+from fedjob_protocol._privacy.secure_api import Seeds
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol.aggregator_api import (
     Contribution,
@@ -60,7 +61,8 @@ def admit(
     check_job(state, reference.job_uid)
     if round_number <= state.committed:
         return _committed_update(state, round_number, client, digest)
-    current = check_reference(state, round_number, client, reference)
+    current = check_reference(state, round_number, reference)
+    check_participant(current, client)
     check_plain(current)
     update = reported_update(current, client)
     if update is not None:
@@ -85,9 +87,7 @@ def admit_sum(state: State, round_number: int, reference: TaskReference) -> Atte
     Raises:
         Refusal: As `admit`; ``bad-request``: the attempt takes single updates only.
     """
-    check_job(state, reference.job_uid)
-    check_uncommitted(state, round_number)
-    current = check_reference(state, round_number, client=None, reference=reference)
+    current = uncommitted_attempt(state, round_number, reference)
     check_plain(current)
     if current.sum_rule is None:
         raise Refusal(ErrorCode.BAD_REQUEST, f"round {round_number} takes no partial sums; upload single updates")
@@ -102,9 +102,7 @@ def admit_masked(state: State, round_number: int, party: int, reference: TaskRef
     Raises:
         Refusal: As `admit`.
     """
-    check_job(state, reference.job_uid)
-    check_uncommitted(state, round_number)
-    current = check_reference(state, round_number, client=None, reference=reference)
+    current = uncommitted_attempt(state, round_number, reference)
     if current.parties is not None and current.parties.offered.get(party) == digest:
         return None
     masking_parties(current, party)
@@ -126,7 +124,7 @@ def masking_parties(current: Attempt, party: int) -> Parties:
 def open_queries(state: State, sender: Sender) -> tuple[Attempt, Queries]:
     """Return the attempt that a request about queries belongs to. Raises as `admit` does."""
     check_job(state, sender.reference.job_uid)
-    current = check_reference(state, sender.round, client=None, reference=sender.reference)
+    current = check_reference(state, sender.round, sender.reference)
     if current.queries is None:
         raise Refusal(ErrorCode.BAD_REQUEST, f"round {sender.round} has no queries")
     if not current.accepts:
@@ -178,10 +176,12 @@ def check_job(state: State, job_uid: str) -> None:
         raise Refusal(ErrorCode.WRONG_JOB, f"this aggregator serves job {state.job_uid}, not {quote(job_uid)}")
 
 
-def check_uncommitted(state: State, round_number: int) -> None:
-    """Refuse a request for a round that is committed."""
+def uncommitted_attempt(state: State, round_number: int, reference: TaskReference | FailureReport) -> Attempt:
+    """Return the current attempt if a client's request belongs to it, and so to this job and no committed round."""
+    check_job(state, reference.job_uid)
     if round_number <= state.committed:
         raise Refusal(ErrorCode.ROUND_CLOSED, f"round {round_number} is committed")
+    return check_reference(state, round_number, reference)
 
 
 def find_attempt(state: State, round_number: int, attempt: int) -> Attempt | None:
@@ -200,10 +200,8 @@ def require_attempt(state: State, round_number: int, attempt: int) -> Attempt:
     return current
 
 
-def check_reference(
-    state: State, round_number: int, client: int | None, reference: TaskReference | FailureReport
-) -> Attempt:
-    """Return the current attempt if a client's request belongs to it."""
+def check_reference(state: State, round_number: int, reference: TaskReference | FailureReport | Seeds) -> Attempt:
+    """Return the current attempt if a request belongs to it."""
     if reference.boot_id != state.boot_id:
         raise Refusal(
             ErrorCode.WRONG_BOOT,
@@ -225,8 +223,6 @@ def check_reference(
             f"the task is of term {reference.term} and attempt {reference.attempt}, "
             f"the round is open in term {spec.term} as attempt {spec.attempt}",
         )
-    if client is not None:
-        check_participant(current, client)
     return current
 
 

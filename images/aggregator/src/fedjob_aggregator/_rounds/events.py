@@ -34,6 +34,15 @@ from fedjob_protocol.aggregator_api import (
     SumRule,
 )
 
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OfAttempt:
+    """An event or command that names its attempt, which may be over when it is handled."""
+
+    round: int
+    attempt: int
+
+
 # Requests. They may be refused, and then change nothing.
 
 
@@ -78,20 +87,16 @@ class Evaluate:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Offer:
+class Offer(OfAttempt):
     """A verified update is ready to be folded."""
 
-    round: int
-    attempt: int
     update: Contribution
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OfferSum:
+class OfferSum(OfAttempt):
     """A verified partial sum is ready to be added: all of its updates, or none."""
 
-    round: int
-    attempt: int
     updates: tuple[Contribution, ...]
 
 
@@ -105,11 +110,9 @@ class OfferReady:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OfferMasked:
+class OfferMasked(OfAttempt):
     """A party's masked input has arrived whole."""
 
-    round: int
-    attempt: int
     party: int
     digest: str
     bytes: int
@@ -145,59 +148,39 @@ class OfferAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Folded:
-    """The writer folded an update."""
+class Folded(OfAttempt):
+    """The writer added an update, or the partial sum of several."""
 
-    round: int
-    attempt: int
-    client: int
-    now: float
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SumAdded:
-    """The writer added a partial sum."""
-
-    round: int
-    attempt: int
     clients: tuple[int, ...]
     now: float
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MaskedAdded:
+class MaskedAdded(OfAttempt):
     """The writer added a masked input."""
 
-    round: int
-    attempt: int
     party: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class QueryPosed:
+class QueryPosed(OfAttempt):
     """The algorithm has its next query."""
 
-    round: int
-    attempt: int
     values: int | None
     """The number of values in an answer, or ``None`` if the queries have ended."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class QueriesFailed:
+class QueriesFailed(OfAttempt):
     """The algorithm has no next query, and would fail again with the same totals."""
 
-    round: int
-    attempt: int
     message: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SumsLost:
+class SumsLost(OfAttempt):
     """The writer failed to start the sums or to fold an update, so the sums are unusable."""
 
-    round: int
-    attempt: int
     message: str
 
 
@@ -210,19 +193,14 @@ class UploadRefused:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DeadlinePassed:
+class DeadlinePassed(OfAttempt):
     """The deadline of an attempt has passed."""
-
-    round: int
-    attempt: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CommitFailed:
+class CommitFailed(OfAttempt):
     """The storage or the strategy failed."""
 
-    round: int
-    attempt: int
     message: str
     is_definitive: bool = False
     """True if the strategy failed: it would fail again with the same updates."""
@@ -244,7 +222,7 @@ class RecordClosed:
     record: RoundRecord
 
 
-Fact: TypeAlias = Folded | SumAdded | MaskedAdded | SumsLost | UploadRefused | DeadlinePassed | CommitFailed
+Fact: TypeAlias = Folded | MaskedAdded | SumsLost | UploadRefused | DeadlinePassed | CommitFailed
 Offered: TypeAlias = Offer | OfferSum | OfferMasked
 QueryEvent: TypeAlias = Join | OfferAnswer | QueryPosed | QueriesFailed
 Request: TypeAlias = Claim | Open | ReportFailure | Evaluate | Offered | OfferReady | Unmask
@@ -262,49 +240,38 @@ class StartAttempt:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Fold:
+class Fold(OfAttempt):
     """Add a verified update to the sums (in round 0: keep it as the initial model), then report `Folded`."""
 
-    round: int
-    attempt: int
     client: int
     weight: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class AddSum:
-    """Add a verified partial sum to the sums, then report `SumAdded`."""
+class AddSum(OfAttempt):
+    """Add a verified partial sum to the sums, then report `Folded`."""
 
-    round: int
-    attempt: int
     clients: tuple[int, ...]
     weight: int
     """The total weight of the updates in the partial sum."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class AddMasked:
+class AddMasked(OfAttempt):
     """Add a masked input to the sums, then report `MaskedAdded`."""
 
-    round: int
-    attempt: int
     party: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class AddAnswer:
+class AddAnswer(OfAttempt):
     """Add an answer to the total of the current query. The following `NextQuery` reports a failure to do so."""
-
-    round: int
-    attempt: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NextQuery:
+class NextQuery(OfAttempt):
     """Give the algorithm the last total, then report `QueryPosed`, `QueriesFailed` or `SumsLost`."""
 
-    round: int
-    attempt: int
     number: int
     roster: Roster | None = None
     """The parties of a secure sum with their keys, to send with the first query."""

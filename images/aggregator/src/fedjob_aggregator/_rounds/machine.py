@@ -16,15 +16,13 @@ from dataclasses import replace
 from typing import Final, assert_never
 
 from fedjob_aggregator._rounds.admission import (
-    check_job,
     check_participant,
     check_plain,
-    check_reference,
-    check_uncommitted,
     closed_refusal,
     find_attempt,
     reported_update,
     require_attempt,
+    uncommitted_attempt,
 )
 from fedjob_aggregator._rounds.closing import abandon, close_if_due
 from fedjob_aggregator._rounds.events import (
@@ -54,7 +52,6 @@ from fedjob_aggregator._rounds.events import (
     StartAttempt,
     StartPhase,
     StopUploads,
-    SumAdded,
     SumsLost,
     Unmask,
     UploadRefused,
@@ -121,7 +118,7 @@ def step(state: State, event: Event) -> Step:  # noqa: C901, PLR0912 - one case 
             return _committed(state, event)
         case RecordClosed():
             return _record_closed(state, event)
-        case Folded() | SumAdded() | MaskedAdded() | SumsLost() | UploadRefused() | DeadlinePassed() | CommitFailed():
+        case Folded() | MaskedAdded() | SumsLost() | UploadRefused() | DeadlinePassed() | CommitFailed():
             return _fact(state, event)
         case _:
             assert_never(event)
@@ -308,9 +305,8 @@ def _offer_sum(state: State, event: OfferSum) -> Step:
 def _report_failure(state: State, event: ReportFailure) -> Step:
     """Count a client as failed, unless its update counts already. A party of a fixed roster ends the attempt."""
     report = event.report
-    check_job(state, report.job_uid)
-    check_uncommitted(state, event.round)
-    current = check_reference(state, event.round, event.client, report)
+    current = uncommitted_attempt(state, event.round, report)
+    check_participant(current, event.client)
     is_in_roster = current.state in WITH_ROSTER and event.client in current.folded
     if is_in_roster:
         return drop_out(state, with_failed(current, [event.client], report.reason, report.message))
@@ -337,8 +333,6 @@ def _fact(state: State, event: Fact) -> Step:
         return Step(state=state)
     match event:
         case Folded():
-            return close_if_due(state, _with_folded(current, [event.client], event.now))
-        case SumAdded():
             return close_if_due(state, _with_folded(current, event.clients, event.now))
         case SumsLost():
             problem = StorageProblem(message=event.message, failures=1)

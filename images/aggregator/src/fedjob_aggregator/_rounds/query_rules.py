@@ -96,9 +96,7 @@ def _ask_if_complete(state: State, current: Attempt, queries: Queries, *, is_com
 def query_computed(state: State, event: QueryPosed | QueriesFailed) -> Step:
     """Publish the algorithm's next query, or abandon the attempt if the algorithm has failed."""
     current = find_attempt(state, event.round, event.attempt)
-    if current is None:
-        return Step(state=state)
-    if current.state is not RoundState.OPEN or current.queries is None:
+    if current is None or current.state is not RoundState.OPEN or current.queries is None:
         return Step(state=state)
     if isinstance(event, QueriesFailed):
         message = event.message[:MAX_MESSAGE]

@@ -11,14 +11,13 @@ from dataclasses import replace
 
 from fedjob_aggregator._rounds.admission import (
     TaskReference,
-    check_job,
     check_participant,
     check_queried,
     check_reference,
-    check_uncommitted,
     closed_refusal,
     masking_parties,
     require_attempt,
+    uncommitted_attempt,
 )
 from fedjob_aggregator._rounds.closing import abandon, close_if_due, next_phase
 from fedjob_aggregator._rounds.events import (
@@ -48,10 +47,8 @@ def offer_ready(state: State, event: OfferReady) -> Step:
     """Count the clients of a party that is ready as having reported."""
     report = event.report
     ready = event.report.ready
-    check_job(state, report.job_uid)
-    check_uncommitted(state, event.round)
     reference = TaskReference(job_uid=report.job_uid, term=report.term, attempt=ready.attempt, boot_id=report.boot_id)
-    current = check_reference(state, event.round, client=None, reference=reference)
+    current = uncommitted_attempt(state, event.round, reference)
     parties = current.parties
     if parties is None:
         raise Refusal(ErrorCode.BAD_REQUEST, f"round {event.round} is not masked")
@@ -91,10 +88,7 @@ def unmask(state: State, event: Unmask) -> Step:
     request = event.seeds
     if event.round <= state.committed:
         return Step(state=state)
-    reference = TaskReference(
-        job_uid=request.job_uid, term=request.term, attempt=request.attempt, boot_id=request.boot_id
-    )
-    current = check_reference(state, event.round, client=None, reference=reference)
+    current = check_reference(state, event.round, request)
     parties = current.parties
     if parties is None or current.state in (RoundState.OPEN, RoundState.MASKING):
         raise Refusal(ErrorCode.ROUND_CONFLICT, f"round {event.round} does not wait for seeds")

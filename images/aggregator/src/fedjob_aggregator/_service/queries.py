@@ -12,7 +12,7 @@ from functools import partial
 
 from fedjob_aggregator._aggregation.query_totals import QueryTotal
 from fedjob_aggregator._metrics import MetricsRecorder
-from fedjob_aggregator._rounds.admission import Sender, admit_answer, check_respondent
+from fedjob_aggregator._rounds.admission import Sender, admit_answer, check_respondent, find_attempt
 from fedjob_aggregator._rounds.events import (
     Event,
     Join,
@@ -152,7 +152,6 @@ class QueryDesk:
 
     def _asked(self, command: NextQuery, asked: "asyncio.Future[Query | None]") -> None:
         """Publish the query that the algorithm has computed, or report its failure to the machine."""
-        current = self._state().current
         attempt_id = {"round": command.round, "attempt": command.attempt}
         if asked.cancelled():
             return
@@ -162,7 +161,7 @@ class QueryDesk:
                 self._apply(QueriesFailed(**attempt_id, message=str(error)))
             else:
                 self._apply(SumsLost(**attempt_id, message=f"the queries are lost: {error!r}"))
-        elif current is not None and (current.round, current.spec.attempt) == (command.round, command.attempt):
+        elif find_attempt(self._state(), command.round, command.attempt) is not None:
             query = asked.result()
             data = encode_query(command.number, query, command.roster)
             self._query = EncodedQuery(data, xxh3_of(data))

@@ -52,7 +52,6 @@ from fedjob_aggregator._rounds.events import (
     StartAttempt,
     StartPhase,
     StopUploads,
-    SumAdded,
     SumsLost,
     Unmask,
     UploadRefused,
@@ -611,13 +610,11 @@ class RoundService:
         if self._lost_if_failed(folding, round=command.round, attempt=command.attempt):
             raise Refusal(ErrorCode.UNAVAILABLE, "the update could not be folded")
         folding.result()  # raises `CancelledError` if the program stops
-        now = time.monotonic()
-        if isinstance(command, AddSum):
-            self._apply(SumAdded(round=command.round, attempt=command.attempt, clients=command.clients, now=now))
-        elif isinstance(command, AddMasked):
+        if isinstance(command, AddMasked):
             self._apply(MaskedAdded(round=command.round, attempt=command.attempt, party=command.party))
         else:
-            self._apply(Folded(round=command.round, attempt=command.attempt, client=command.client, now=now))
+            clients = command.clients if isinstance(command, AddSum) else (command.client,)
+            self._apply(Folded(round=command.round, attempt=command.attempt, clients=clients, now=time.monotonic()))
         self._metrics.accepted.inc(len(command.clients) if isinstance(command, AddSum) else 1)
 
     def _lost_if_failed(self, future: "asyncio.Future[None]", *, round: int, attempt: int) -> bool:  # noqa: A002 - as in the events
