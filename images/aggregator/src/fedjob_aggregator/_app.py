@@ -157,10 +157,10 @@ def create_app(settings: Settings, service: Service) -> Application:
         routers.append(member_routes(service, desk))
     routers += [query_routes(service), v1_routes(service), clients_routes(service), health_routes(service)]
     routers.append(bundle_routes(Path(store_in(str(settings.folder), settings.job_uid or ""))))
+    if is_for_people or accepts_members:
+        routers.append(roster_routes(service, shows_addresses=is_for_people))
     if is_for_people:
         routers.append(page_routes(service, desk))
-    elif accepts_members:
-        routers.append(roster_routes(service))
     if desk is not None:
         routers.append(training_routes(desk))
     access = Access(settings.token, settings.key, settings.owner_token, service.registrations, service.reach)

@@ -61,12 +61,13 @@ def test_the_url_decides_where_it_listens(tmp_path):
     assert address("https://heart.invalid") in {("::", 443), (ALL_IPV4, 443)}
 
 
-async def test_the_folder_is_private_and_locked(hub):
+async def test_the_folder_is_private_and_locked(hub, monkeypatch):
+    monkeypatch.setattr("fedjob_aggregator._storage.checkpoints.LOCK_SECONDS", 0)
     await hub.sites("north")
     assert {path.stat().st_mode & 0o077 for path in (hub.folder, *hub.files())} == {0}
     assert (hub.folder / ".gitignore").read_text() == "*\n"
     with pytest.raises(FolderError, match="another hub is using"):
-        HubFolder(hub.folder, lock_seconds=0)
+        HubFolder(hub.folder)
 
 
 @pytest.mark.costly

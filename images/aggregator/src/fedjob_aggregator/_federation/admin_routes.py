@@ -13,7 +13,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from fedjob_aggregator._federation.admin_service import AdminService
-from fedjob_aggregator._federation.descriptions import BYTES, FILE, JOB, described_without_json
+from fedjob_aggregator._federation.descriptions import BYTES, FILE, JOB, POLL, described_without_json
 from fedjob_aggregator._federation.files import receive
 from fedjob_aggregator._federation.settings import NAME_RULE
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
@@ -84,11 +84,9 @@ def federation_routes(service: AdminService) -> APIRouter:
 def job_routes(service: AdminService) -> APIRouter:
     """Return the routes by which an operator announces its jobs."""
     router = APIRouter(tags=[OPENAPI_SECTION])
-    wait = parameter("wait", "query", "Seconds to wait for another tag than `seen`, at most 60.")
-    seen = parameter("seen", "query", "Tag of the last answer.", kind="string")
     drop_state = parameter(routes.DROP_STATE, "query", "Whether the sites delete their state of it.", kind="boolean")
 
-    @router.put(routes.JOB_PATH, **described(JobView, takes=Announcement, parameters=[JOB, wait, seen]))
+    @router.put(routes.JOB_PATH, **described(JobView, takes=Announcement, parameters=[JOB, *POLL]))
     async def announce(request: Request) -> Response:
         """Announce a job or renew its lease, and return the decisions of its sites."""
         uid = _path_parameter(request, "job", _UID, "use its metadata.uid")

@@ -55,9 +55,7 @@ def admit(demands: Sequence[Demand], limits: Mapping[str, int], connected: Abstr
     grants = {}
     busy_projects = {job.project for job in demands if job.kept}
     # A running job that needs a substitute for an absent site comes first: an earlier one may wait for its end.
-    urgent = [job for job in demands if _needs_substitute(job, connected)]
-    others = [job for job in demands if not _needs_substitute(job, connected)]
-    for job in urgent + others:
+    for job in sorted(demands, key=lambda job: not _needs_substitute(job, connected)):
         held = job.kept
         is_running = bool(held)
         wanted = (job.approving - held) & connected

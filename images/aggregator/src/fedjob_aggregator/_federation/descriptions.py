@@ -10,6 +10,11 @@ from fedjob_protocol._http.application import described, parameter
 
 JOB: Final = parameter("job", "path", "Unique id of the job.", kind="string")
 FILE: Final = parameter("file", "path", f"One of {', '.join(JobFile)}.", kind="string")
+PROJECT: Final = parameter("project", "path", "Name of the project.", kind="string")
+POLL: Final = (
+    parameter("wait", "query", "Seconds to wait for another tag than `seen`, at most 60."),
+    parameter("seen", "query", "Tag of the last answer.", kind="string"),
+)
 BYTES: Final = {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}
 
 

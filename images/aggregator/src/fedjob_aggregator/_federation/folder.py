@@ -16,19 +16,19 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
-from filelock import FileLock, Timeout
 from pydantic import TypeAdapter, ValidationError
 
 from fedjob_aggregator._federation.jobs import HubJob
 from fedjob_aggregator._federation.keyring import Keyring
 from fedjob_aggregator._federation.membership import Membership
+from fedjob_aggregator._storage.checkpoints import locked
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.jobs import FileInfo
 from fedjob_protocol._storage.durable import append_line, write_durably
-from fedjob_protocol._storage.job_folder import LOCK_FILE, LOCK_SECONDS, FolderError, _checked, with_checksum
+from fedjob_protocol._storage.job_folder import FolderError, _checked, with_checksum
 
 FORMAT: Final = 2
 HUB_FILE: Final = "hub.json"
@@ -80,15 +80,11 @@ def refusing_on_disk_error() -> Iterator[None]:
 class HubFolder:
     """A locked folder. Reading raises `FolderError` or `OSError`, and writing `Refusal`."""
 
-    def __init__(self, path: Path, *, lock_seconds: float = LOCK_SECONDS) -> None:
+    def __init__(self, path: Path) -> None:
         self.path = path
         self.scratch = path / "scratch"
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._lock = FileLock(path / LOCK_FILE)
-        try:
-            self._lock.acquire(timeout=lock_seconds)
-        except Timeout:
-            raise FolderError(Reason.FOLDER_IN_USE, f"another hub is using {path}; stop it first") from None
+        self._lock = locked(path, f"another hub is using {path}; stop it first")
 
     def close(self) -> None:
         """Release the lock."""

@@ -19,11 +19,10 @@ import aiohttp
 from starlette.requests import Request
 from starlette.types import Message, Receive, Scope, Send
 
-from fedjob_aggregator._http.proxy import SILENCE_SECONDS, Forwarded, Upstreams
+from fedjob_aggregator._http.proxy import SILENCE_SECONDS, Forwarded, Upstreams, answering_refusals
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 from fedjob_protocol._federation.routes import MEMBERS_ROOT, SITE_HEADER
-from fedjob_protocol._http.application import problem
 
 MAX_BODY_BYTES: Final = 1 << 20
 """Members send larger uploads in ranges."""
@@ -101,18 +100,14 @@ class Forwarder:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Forward a request, or refuse it."""
         request = Request(scope, receive)
-        answer = None
         try:
-            job, target = _target(scope)
-            member_pass = _pass_of(request)
-            answer = _Answer(send, partial(self._admit, job, member_pass))
-            passage = self._admit(job, member_pass)
-            with self._counted(member_pass):
-                await self._forward(request, passage, target, answer)
-        except Refusal as refusal:
-            if answer is None or not answer.has_begun:
-                error_response = problem(refusal)
-                await error_response(scope, receive, send)
+            async with answering_refusals(request, send) as answer:
+                job, target = _target(scope)
+                member_pass = _pass_of(request)
+                admit = partial(self._admit, job, member_pass)
+                passage = admit()
+                with self._counted(member_pass):
+                    await self._forward(request, passage, target, partial(_send_if_admitted, answer, admit))
         except (aiohttp.ClientError, TimeoutError) as error:  # the server closes the connection; the member resumes
             _log.info("the answer to %s broke off: %r", quote(scope["path"]), error)
 
@@ -141,27 +136,17 @@ class Forwarder:
         await self._upstreams.pass_on(request, forwarded, send)
 
 
-class _Answer:
-    """Passes an answer on for as long as its member is admitted."""
-
-    def __init__(self, send: Send, check: Callable[[], object]) -> None:
-        self.has_begun = False
-        self._send = send
-        self._check = check
-
-    async def __call__(self, message: Message) -> None:
-        is_start = message["type"] == "http.response.start"
-        if is_start or message["body"]:
-            self._check()
-        if is_start:
-            if HTTPStatus.MULTIPLE_CHOICES <= message["status"] < HTTPStatus.BAD_REQUEST:
-                raise Refusal(ErrorCode.UNAVAILABLE, "the address of the job's aggregator answers with a redirect")
-            message["headers"] = [
-                (name, value) for name, value in message["headers"] if _ANSWER_HEADERS.fullmatch(name)
-            ]
-            self.has_begun = True
-        async with asyncio.timeout(SILENCE_SECONDS):
-            await self._send(message)
+async def _send_if_admitted(send: Send, admit: Callable[[], Passage], message: Message) -> None:
+    """Pass a part of an answer on, or raise `Refusal` if its member is no longer admitted."""
+    is_start = message["type"] == "http.response.start"
+    if is_start or message["body"]:
+        admit()
+    if is_start:
+        if HTTPStatus.MULTIPLE_CHOICES <= message["status"] < HTTPStatus.BAD_REQUEST:
+            raise Refusal(ErrorCode.UNAVAILABLE, "the address of the job's aggregator answers with a redirect")
+        message["headers"] = [(name, value) for name, value in message["headers"] if _ANSWER_HEADERS.fullmatch(name)]
+    async with asyncio.timeout(SILENCE_SECONDS):
+        await send(message)
 
 
 def _target(scope: Scope) -> tuple[str, str]:

@@ -186,11 +186,6 @@ class HubJob:
             return Verdict.REFUSED, "the job began with a list of keys that it can no longer confirm; start a new job"
         return decision.verdict, decision.message
 
-    def approves(self, site: str, members: Membership) -> bool:
-        """Return whether a site approves this analysis, with these keys."""
-        verdict, _ = self.verdict(site, members)
-        return verdict is Verdict.APPROVED
-
     def approved_rounds(self, site: str, members: Membership) -> int | None:
         """Return the rounds that a site answers although it has yet to approve this analysis, if there are any."""
         verdict, _ = self.verdict(site, members)
@@ -207,7 +202,8 @@ class HubJob:
 
     def takes_part(self, site: str, members: Membership) -> bool:
         """Return whether a site approves this analysis, or its first rounds."""
-        return self.approves(site, members) or self.approved_rounds(site, members) is not None
+        verdict, _ = self.verdict(site, members)
+        return verdict is Verdict.APPROVED or self.approved_rounds(site, members) is not None
 
     def runs_at(self, site: str, members: Membership) -> bool:
         """Return whether a site is to run its client for this job."""

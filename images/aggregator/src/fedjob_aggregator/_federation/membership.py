@@ -165,12 +165,13 @@ class Membership:
             raise Refusal(ErrorCode.FORBIDDEN, f"{problem}; {_REMEDY}, and say so if that was not you")
         self._check_invitation(name, invitation_hash, now)
         if before and before.key == request.key:  # the same site joins again, and keeps its decisions
-            return self.update({name: replace(before, secret=secret, invitation=invitation_hash)}, uses_invitation=True)
-        self._check_unused(request.key, [other for other in self.joined if other != name])
-        new = Enrolment(
-            key=request.key, since=self.number + 1, secret=secret, invitation=invitation_hash, last_contact=now
-        )
-        return self.update({name: new}, uses_invitation=True)
+            new = replace(before, secret=secret, invitation=invitation_hash)
+        else:
+            self._check_unused(request.key, [other for other in self.joined if other != name])
+            new = Enrolment(
+                key=request.key, since=self.number + 1, secret=secret, invitation=invitation_hash, last_contact=now
+            )
+        return self._with_sites({**self.sites, name: ListedSite(enrolment=new)})
 
     def change_key(self, name: str, change: Succession, secret: str) -> "Membership":
         """Replace a site's key by one that it has signed."""
@@ -185,14 +186,9 @@ class Membership:
         """Drop a site's key and invitation. Its name stays, so that the coordinator sees it."""
         return self._with_sites({**self.sites, name: ListedSite(has_left=True)})
 
-    def update(self, enrolments: Mapping[str, Enrolment], *, uses_invitation: bool = False) -> "Membership":
+    def update(self, enrolments: Mapping[str, Enrolment]) -> "Membership":
         """Replace the enrolments of listed sites."""
-        changed = {}
-        for name, enrolment in enrolments.items():
-            if uses_invitation:
-                changed[name] = ListedSite(enrolment=enrolment, invitation=None)
-            else:
-                changed[name] = replace(self.sites[name], enrolment=enrolment)
+        changed = {name: replace(self.sites[name], enrolment=enrolment) for name, enrolment in enrolments.items()}
         return self._with_sites({**self.sites, **changed})
 
     def _with_sites(self, sites: Mapping[str, ListedSite]) -> "Membership":

@@ -13,7 +13,7 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 
 from fedjob_aggregator._federation import admin_routes, site_routes
-from fedjob_aggregator._federation.descriptions import BYTES, FILE, described_without_json
+from fedjob_aggregator._federation.descriptions import BYTES, FILE, POLL, PROJECT, described_without_json
 from fedjob_aggregator._federation.logins import authenticate
 from fedjob_aggregator._federation.project_service import ProjectService
 from fedjob_aggregator._federation.rates import RateLimit
@@ -33,13 +33,8 @@ from fedjob_protocol._federation.projects import COORDINATOR, Proposal
 from fedjob_protocol._federation.site_api import Join, Login, ResearcherInvitation, Session
 from fedjob_protocol._http.application import answer, described, parameter, read_message, wait_seconds, while_connected
 
-_PROJECT: Final = parameter("project", "path", "Name of the project.", kind="string")
 _REQUEST: Final = parameter("request", "path", "Id of the request.", kind="string")
 _RESEARCHER: Final = parameter("researcher", "path", "Name of the researcher.", kind="string")
-_POLL: Final = (
-    parameter("wait", "query", "Seconds to wait for another tag than `seen`, at most 60."),
-    parameter("seen", "query", "Tag of the last answer.", kind="string"),
-)
 
 
 def researcher_routes(requests: RequestService) -> APIRouter:
@@ -75,7 +70,7 @@ def coordinator_routes(requests: RequestService) -> APIRouter:
     """Return the routes for projects on the coordinator's port."""
     router = APIRouter(tags=[admin_routes.OPENAPI_SECTION])
 
-    @router.get(routes.QUEUE_PATH, **described(RequestQueue, parameters=_POLL))
+    @router.get(routes.QUEUE_PATH, **described(RequestQueue, parameters=POLL))
     async def get_queue(request: Request) -> Response:
         """Return the requests that are to have a job."""
         queue = requests.changed(requests.queue, request.query_params.get("seen"), wait_seconds(request))
@@ -113,7 +108,7 @@ def _add_management_routes(router: APIRouter, projects: ProjectService) -> None:
         projects.propose(proposal)
         return answer(projects.view(proposal.name, COORDINATOR))
 
-    @router.delete(routes.PROJECT_PATH, **described_without_json(None, parameters=[_PROJECT]))
+    @router.delete(routes.PROJECT_PATH, **described_without_json(None, parameters=[PROJECT]))
     async def end_project(request: Request) -> Response:
         """End a project for good. Its reports remain."""
         projects.end(request.path_params["project"])
@@ -133,24 +128,24 @@ def _add_analysis_routes(
         """Return the caller's projects."""
         return answer(requests.projects.listing(caller_of(request)))
 
-    @router.get(at(routes.PROJECT_PATH), **described(ProjectView, parameters=[_PROJECT]))
+    @router.get(at(routes.PROJECT_PATH), **described(ProjectView, parameters=[PROJECT]))
     async def get_project(request: Request) -> Response:
         """Return a project, with its catalogue and the decisions of its sites."""
         return answer(requests.projects.view(request.path_params["project"], caller_of(request)))
 
-    @router.post(at(routes.REQUESTS_PATH), **described(RequestView, takes=Submission, parameters=[_PROJECT]))
+    @router.post(at(routes.REQUESTS_PATH), **described(RequestView, takes=Submission, parameters=[PROJECT]))
     async def submit(request: Request) -> Response:
         """Ask for an analysis."""
         caller = caller_of(request)
         submission = await read_message(request, Submission, limit=MAX_REQUEST_BYTES)
         return answer(requests.submit(request.path_params["project"], caller, submission))
 
-    @router.get(at(routes.REQUESTS_PATH), **described(RequestList, parameters=[_PROJECT]))
+    @router.get(at(routes.REQUESTS_PATH), **described(RequestList, parameters=[PROJECT]))
     async def list_requests(request: Request) -> Response:
         """Return the analyses of a project."""
         return answer(requests.listing(request.path_params["project"], caller_of(request)))
 
-    @router.get(at(routes.REQUEST_PATH), **described(RequestView, parameters=[_PROJECT, _REQUEST, *_POLL]))
+    @router.get(at(routes.REQUEST_PATH), **described(RequestView, parameters=[PROJECT, _REQUEST, *POLL]))
     async def get_request(request: Request) -> Response:
         """Return the state of an analysis, and for whom it waits."""
         address = addressed(request)
@@ -158,13 +153,13 @@ def _add_analysis_routes(
         view = requests.changed(lambda: requests.view(*address), seen, wait_seconds(request))
         return answer(await while_connected(request, view))
 
-    @router.delete(at(routes.REQUEST_PATH), **described_without_json(None, parameters=[_PROJECT, _REQUEST]))
+    @router.delete(at(routes.REQUEST_PATH), **described_without_json(None, parameters=[PROJECT, _REQUEST]))
     async def cancel(request: Request) -> Response:
         """Cancel an analysis, unless it has ended."""
         requests.cancel(*addressed(request))
         return Response(status_code=204)
 
-    @router.get(at(routes.REQUEST_FILE_PATH), **described_without_json(BYTES, parameters=[_PROJECT, _REQUEST, FILE]))
+    @router.get(at(routes.REQUEST_FILE_PATH), **described_without_json(BYTES, parameters=[PROJECT, _REQUEST, FILE]))
     async def get_result(request: Request) -> Response:
         """Return a file that the analysis lists."""
         path = requests.file(*addressed(request), request.path_params["file"])

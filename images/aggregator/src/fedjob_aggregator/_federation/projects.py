@@ -82,10 +82,6 @@ class HubProject:
         """The researchers whom any site has barred."""
         return frozenset(name for site in self.document.sites for name in self.barred_at(site))
 
-    def amended(self, amendment: "HubProject") -> "HubProject":
-        """Return an amendment with all that its sites need not say again."""
-        return replace(amendment, agreed=self.agreed, bars=self.bars, overlap_allowed_by=self.overlap_allowed_by)
-
     def decide(self, site: str, decision: ProjectDecision, members: Membership) -> "HubProject":
         """Record a site's decision."""
         answer = SiteAnswer(decision=decision, since=members.enrolment(site).since)

@@ -6,7 +6,7 @@ Columns are matched by key.
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
@@ -74,7 +74,7 @@ def proposed(proposal: Proposal, before: HubProject | None, consortium: Consorti
         return before
     former = tuple(name for name in (*before.document.researchers, *before.former) if name not in document.keys)
     amendment = document.model_copy(update={"revision": revision + 1})
-    return before.amended(HubProject(document=amendment, changed_at=now, since=since, former=former))
+    return replace(before, document=amendment, changed_at=now, since=since, former=former, answers={})
 
 
 def _sites(proposal: Proposal, before: HubProject | None, consortium: Consortium) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from pydantic import BaseModel
 from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 
-from fedjob_aggregator._federation.descriptions import BYTES, FILE, JOB, described_without_json
+from fedjob_aggregator._federation.descriptions import BYTES, FILE, JOB, PROJECT, described_without_json
 from fedjob_aggregator._federation.rates import RateLimit
 from fedjob_aggregator._federation.site_service import SiteService
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
@@ -89,7 +89,6 @@ def agent_routes(service: SiteService) -> APIRouter:
     state = service.state
     rate = RateLimit(service.state.timing.clock)
     wait = parameter("wait", "query", f"Seconds to wait for a new notice, at most {POLL_SECONDS:g}.")
-    project = parameter("project", "path", "Name of the project.", kind="string")
 
     def authenticate_and_count(request: Request) -> str:
         site = service.site_of(_credential(request))
@@ -133,7 +132,7 @@ def agent_routes(service: SiteService) -> APIRouter:
         analysis = state.job(request.path_params["job"], site).analysis
         return Response(analysis.model_dump_json(by_alias=True, exclude_defaults=True), media_type="application/json")
 
-    @router.get(routes.SITE_PROJECT_PATH, **described(Project, parameters=[project]))
+    @router.get(routes.SITE_PROJECT_PATH, **described(Project, parameters=[PROJECT]))
     async def get_site_project(request: Request) -> Response:
         """Return the newest revision of a project that lists the site, without its defaults."""
         document = service.project(authenticate_and_count(request), request.path_params["project"])

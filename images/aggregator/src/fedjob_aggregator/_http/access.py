@@ -13,6 +13,7 @@ index is looked up.
 
 import re
 from collections.abc import Callable
+from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final
 
@@ -82,42 +83,23 @@ RIGHTS: Final = MappingProxyType(
 any index. A member counts as the client with its index, and a host as each client in its reach."""
 
 
-def _pattern_of(path: str) -> re.Pattern[str]:
-    pattern, _format, _converters = compile_path(path)
-    return pattern
+_PATTERNS: Final = tuple(
+    (method, compile_path(path)[0], holders) for (method, path), holders in RIGHTS.items() if holders
+)
 
 
-_PATTERNS: Final = tuple((method, _pattern_of(path), holders) for (method, path), holders in RIGHTS.items() if holders)
-
-
-def _own_clients(hosted: range) -> range:
-    return hosted
-
-
+@dataclass(frozen=True, slots=True, repr=False)
 class Access:
-    """Checks the credential of each request.
+    """Checks the credential of each request."""
 
-    Args:
-        token: Credential of the operator; ``None``: no request needs one.
-        key: Key of all other credentials; ``None``: there are none.
-        owner_token: Token of the owner, if there is one.
-        members: The registered clients.
-        reach: Returns the clients for which a host may answer.
-    """
-
-    def __init__(
-        self,
-        token: str | None,
-        key: str | None,
-        owner_token: str | None,
-        members: Registrations,
-        reach: Callable[[range], range],
-    ) -> None:
-        self._token = token
-        self._key = key
-        self._owner_token = owner_token
-        self._members = members
-        self._reach = reach
+    token: str | None
+    """Credential of the operator; ``None``: no request needs one."""
+    key: str | None
+    """Key of all other credentials; ``None``: there are none."""
+    owner_token: str | None
+    members: Registrations
+    reach: Callable[[range], range]
+    """Returns the clients for which a host may answer."""
 
     def check(self, method: str, path: str, headers: Headers) -> None:
         """Check the credential of a request, or where it comes from if it needs none.
@@ -126,21 +108,21 @@ class Access:
             Refusal: ``bad-token``: it is not valid for this job. ``forbidden``: its holder may not do this.
         """
         shown = headers.get(routes.TOKEN_HEADER, "")
-        if self._token is None:
+        if self.token is None:
             check_host(headers.get("Host", ""))
-        elif same_secret(self._token, shown):  # the operator
+        elif same_secret(self.token, shown):  # the operator
             return
         if not path.startswith("/v1"):
             self._check_owner("GET" if method == "HEAD" else method, path, headers)
-        elif self._token is not None:
+        elif self.token is not None:
             self._check_holder(method, path, shown)
 
     def _check_owner(self, method: str, path: str, headers: Headers) -> None:
         if (method, path) in PUBLIC:
             return
-        if self._owner_token and same_secret(self._owner_token, headers.get(routes.TOKEN_HEADER)):
+        if self.owner_token and same_secret(self.owner_token, headers.get(routes.TOKEN_HEADER)):
             return
-        is_open = self._owner_token is None and (self._token is None or self._members.admits(None))
+        is_open = self.owner_token is None and (self.token is None or self.members.admits(None))
         if not is_open:
             wanted = f"the owner's token ({OWNER_TOKEN_VARIABLE}), not a client's"
             raise Refusal(ErrorCode.BAD_TOKEN, f"the header {routes.TOKEN_HEADER} must have {wanted}")
@@ -151,14 +133,14 @@ class Access:
 
     def _check_holder(self, method: str, path: str, shown: str) -> None:
         is_poll = (method, path) == ("PUT", routes.CLIENTS_PATH)  # its route checks the member's token itself
-        holder = self._holder(shown, self._members.index_of if is_poll else self._members.admitted_index)
+        holder = self._holder(shown, self.members.index_of if is_poll else self.members.admitted_index)
         if holder is None:
             raise Refusal(ErrorCode.BAD_TOKEN, f"{routes.TOKEN_HEADER} is missing or not valid for this job")
-        if not may(holder, method, path, self._reach):
+        if not may(holder, method, path, self.reach):
             raise Refusal(ErrorCode.FORBIDDEN, f"{holder} may not {method} {quote(path)}")
 
     def _holder(self, shown: str, index_of: Callable[[str], int | None]) -> str | None:
-        holder = None if self._key is None else holder_of(self._key, shown)
+        holder = None if self.key is None else holder_of(self.key, shown)
         boot_id = None if holder is None else member_boot_id(holder)
         if boot_id is None:  # it is no member
             return holder
@@ -166,7 +148,7 @@ class Access:
         return None if index is None else f"client/{index}"
 
 
-def may(holder: str, method: str, path: str, reach: Callable[[range], range] = _own_clients) -> bool:
+def may(holder: str, method: str, path: str, reach: Callable[[range], range] = lambda hosted: hosted) -> bool:
     """Return whether the holder of a credential may make a request."""
     for route_method, pattern, holders in _PATTERNS:
         if route_method == method and (match := pattern.match(path)):

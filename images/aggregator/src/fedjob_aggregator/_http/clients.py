@@ -93,14 +93,10 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
         seconds = wait_seconds(request, POLL_SECONDS)
         requests = await while_connected(request, registrations.requests(message, seconds=seconds))
         state = service.state
-        round_number = None
-        if state.current is not None:
-            round_number = state.current.round
-        elif state.last is not None:
-            round_number = state.last.record.round
+        newest = state.current or (state.last.record if state.last else None)
         poll_answer = PollAnswer(
             client=registrations.index_of(message.boot_id),
-            round=round_number,
+            round=newest.round if newest else None,
             connected=registrations.about_connected(),
             status=None if desk is None else str(desk.state),
             requests=requests,

@@ -9,12 +9,11 @@ from functools import partial
 
 from starlette.datastructures import Headers
 from starlette.requests import Request
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 
-from fedjob_aggregator._http.proxy import Forwarded, Upstreams, kept_headers
+from fedjob_aggregator._http.proxy import Forwarded, Upstreams, answering_refusals, kept_headers
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.routes import PEER_HEADER, REGISTER_PATH, TOKEN_HEADER
-from fedjob_protocol._http.application import problem
 from fedjob_protocol._privacy.credentials import PEER, credential, holder_of, member_boot_id
 
 
@@ -44,19 +43,9 @@ class Forwarding:
         if is_leader or not self._is_of_member(scope):
             await self._app(scope, receive, send)
             return
-        has_begun = False
-
-        async def answer(message: Message) -> None:
-            nonlocal has_begun
-            has_begun = True
-            await send(message)
-
-        try:
-            await self._forward(url, Request(scope, receive), answer)
-        except Refusal as refusal:
-            if not has_begun:
-                error_response = problem(refusal)
-                await error_response(scope, receive, send)
+        request = Request(scope, receive)
+        async with answering_refusals(request, send) as answer:
+            await self._forward(url, request, answer)
 
     def _is_of_member(self, scope: Scope) -> bool:
         """Return whether a request is a registration, or has a valid credential whose holder is a member."""

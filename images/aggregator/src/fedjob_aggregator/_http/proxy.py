@@ -7,6 +7,7 @@ With `Upstreams`, a hub or a standby passes members' requests to the leading agg
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import asynccontextmanager
 from functools import lru_cache
 from typing import Any, Final, Self, TypeAlias
 
@@ -20,7 +21,7 @@ from typing_extensions import override
 from fedjob_aggregator._http.server import BODY_EXTENSION, Buffer, DirectBody
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.routes import OFFSET_HEADER
-from fedjob_protocol._http.application import read_body, while_connected
+from fedjob_protocol._http.application import problem, read_body, while_connected
 from fedjob_protocol._privacy.tls import TlsError, verified
 from fedjob_protocol._transfer.upload import PIECE_BYTES, only_once
 
@@ -109,6 +110,23 @@ def _warn_once(name: str, origin: str, cause: str) -> None:
 def kept_headers(headers: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
     """Yield the headers that are forwarded."""
     return ((name.lower(), value) for name, value in headers if name.lower() not in _DROPPED)
+
+
+@asynccontextmanager
+async def answering_refusals(request: Request, send: Send) -> AsyncIterator[Send]:
+    """Yield the ``send`` for a forwarded answer. A `Refusal` in the block takes its place, unless it has begun."""
+    has_begun = False
+
+    async def send_answer(message: Message) -> None:
+        nonlocal has_begun
+        has_begun = True
+        await send(message)
+
+    try:
+        yield send_answer
+    except Refusal as refusal:
+        if not has_begun:
+            await problem(refusal)(request.scope, request.receive, send)
 
 
 class Upstreams:

@@ -285,12 +285,6 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
             rounds=newest_rows(),
         )
 
-    @router.get(routes.REGISTER_PATH, **described(ListedClients))
-    async def clients(_request: Request) -> Response:
-        """Return the registered clients, oldest first."""
-        await registrations.settled()
-        return answer(ListedClients(clients=registrations.shown()))
-
     @router.post("/aggregate", **described(AggregateAnswer, takes=AggregateRequest))
     async def aggregate(request: Request) -> Response:
         """Return the mean of the clients' models, weighted by `num_examples` if given."""
@@ -299,16 +293,16 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
     return router
 
 
-def roster_routes(service: Service) -> APIRouter:
-    """Return the list of a job's members. If anyone may register, anyone may read it."""
+def roster_routes(service: Service, *, shows_addresses: bool) -> APIRouter:
+    """Return the list of members. If anyone may register, anyone may read it."""
     router = APIRouter(tags=["simple"])
     registrations = service.registrations
+    hidden = {} if shows_addresses else {"client_url": None, "host": ""}
 
     @router.get(routes.REGISTER_PATH, **described(ListedClients))
     async def clients(_request: Request) -> Response:
-        """Return the registered clients without their addresses."""
+        """Return the registered clients, oldest first."""
         await registrations.settled()
-        hidden = {"client_url": None, "host": ""}
         return answer(ListedClients(clients=[item.model_copy(update=hidden) for item in registrations.shown()]))
 
     return router

@@ -248,12 +248,9 @@ def _add_model_routes(router: APIRouter, service: Service) -> None:
         opened = service.state.current
         if name == routes.INITIAL and opened is not None and opened.spec.initial_model is not None:
             return await _initial_model(opened.spec.initial_model, opened.spec.max_model_bytes, request)
-        info = service.find(name)
-        try:
-            if info is not None:
+        if (info := service.find(name)) is not None:
+            with suppress(FileNotFoundError):  # pruned in the meantime
                 return await model_response(service, info, request)
-        except FileNotFoundError:  # pruned in the meantime
-            pass
         if damage := service.store.damage:
             raise Refusal(ErrorCode.NOT_FOUND, f"{damage.problem}; the model of round {damage.intact_round} is intact")
         kept = "only the two newest models, the best one and those of aggregator.storage.keepEveryRounds are kept"

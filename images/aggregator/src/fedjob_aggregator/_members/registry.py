@@ -294,11 +294,9 @@ class Registrations:
         """Remove the entries from before a group had names, if they are in a member's way."""
         for entry in self.entries():
             is_in_the_way = entry.index == index or (boot_id is not None and entry.boot_id == boot_id)
-            if is_in_the_way and entry.identity != f"member {index}" and self._is_unnamed(entry):
+            is_unnamed = entry.name is None and entry.identity != f"member {index}"
+            if is_in_the_way and is_unnamed and not self._check_token(entry):
                 self._remove(entry)
-
-    def _is_unnamed(self, entry: Registration) -> bool:
-        return entry.name is None and not self._check_token(entry)
 
     def allow(self, groups: ExternalGroups) -> None:
         """Update the external groups of the job, to which members may have been added."""
@@ -552,14 +550,7 @@ class Registrations:
     def known(self) -> tuple[KnownMember, ...]:
         """Return the members as another aggregator needs them to take over as leader."""
         return tuple(
-            KnownMember(
-                identity=entry.identity,
-                boot_id=entry.boot_id,
-                index=entry.index,
-                url=entry.url,
-                name=entry.name,
-                token_digest=entry.token_digest,
-            )
+            KnownMember.model_validate(entry, from_attributes=True)
             for entry in self._entries.values()
             if entry.boot_id is not None and entry.index is not None
         )

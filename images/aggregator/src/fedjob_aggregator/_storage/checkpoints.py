@@ -113,7 +113,8 @@ class CheckpointStore:
         check_format(self._manifest_file)  # before the lock, whose file would change a folder of an unknown format
         try:
             folder.mkdir(parents=True, exist_ok=True)
-            self._lock = _locked(folder / LOCK_FILE)
+            in_use = f"the folder {folder} is used by another aggregator; stop it or use another folder"
+            self._lock = locked(folder, in_use)
             try:
                 self.manifest = inspect_folder(folder, job_uid, is_replica=self.is_replica)
                 self.damage = newest_damage(folder, self.manifest, self._digest_of)
@@ -478,13 +479,11 @@ def inheritable(metadata: Mapping[str, str]) -> dict[str, str]:
     return {name: text for name, text in metadata.items() if name == PREPARATION_KEY}
 
 
-def _locked(path: Path) -> FileLock:
-    lock = FileLock(path)
+def locked(folder: Path, problem: str) -> FileLock:
+    """Return the acquired lock of a folder, or raise `FolderError` with ``problem`` if another program keeps it."""
+    lock = FileLock(folder / LOCK_FILE)
     try:
         lock.acquire(timeout=LOCK_SECONDS)
     except Timeout:
-        raise FolderError(
-            Reason.FOLDER_IN_USE,
-            f"the folder {path.parent} is used by another aggregator; stop it or use another folder",
-        ) from None
+        raise FolderError(Reason.FOLDER_IN_USE, problem) from None
     return lock
