@@ -90,13 +90,6 @@ class ApiServer(FakeApi):
                 return await self.replace(kind, namespace, body)
             case "PATCH" if isinstance(body, dict):
                 return await self.patch(kind, namespace, name, body)
-            case "PATCH" if not rest.endswith("/status"):  # adds an annotation
-                found, value = self._held(kind, namespace, name), body[-1]["value"]
-                key = body[-1]["path"].rpartition("/")[2].replace("~1", "/")
-                notes = found["metadata"].get("annotations", {}) | (value if key == "annotations" else {key: value})
-                return await self.replace(
-                    kind, namespace, {**found, "metadata": {**found["metadata"], "annotations": notes}}
-                )
             case "PATCH":
                 version, status = (operation["value"] for operation in body)
                 return await self.replace_status(kind, namespace, name, status, version=version)

@@ -16,7 +16,7 @@ from weakref import WeakValueDictionary
 import aiohttp
 
 from fedjob_operator._adapters import metrics
-from fedjob_operator._adapters.kube.documents import JobKey, Kind, meta, name_of, text
+from fedjob_operator._adapters.kube.documents import Kind, meta, name_of, text
 from fedjob_operator._adapters.kube.nesting import MAX_DEPTH, cut
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_protocol._kubernetes import retries
@@ -145,16 +145,6 @@ class KubeClient:
         values = {"/metadata/resourceVersion": version, "/status": status}
         patch = [{"op": "add", "path": path, "value": value} for path, value in values.items()]
         return await self._request("patch", kind, namespace, f"{name}/status", body=patch)
-
-    async def annotate(self, kind: Kind, key: JobKey, name: str, value: str, *, is_first: bool) -> Document:
-        """Set an annotation of the object with this unique id; ``is_first`` if it has none."""
-        patch: list[Document] = [{"op": "test", "path": "/metadata/uid", "value": key.uid}]
-        if is_first:
-            patch.append({"op": "add", "path": "/metadata/annotations", "value": {name: value}})
-        else:
-            escaped_name = name.replace("/", "~1")  # for a JSON pointer
-            patch.append({"op": "add", "path": f"/metadata/annotations/{escaped_name}", "value": value})
-        return await self._request("patch", kind, key.namespace, key.name, body=patch)
 
     async def patch(self, kind: Kind, namespace: str, name: str, changes: Document) -> Document:
         """Apply a JSON merge patch; return the new version."""

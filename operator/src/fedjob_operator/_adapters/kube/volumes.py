@@ -105,12 +105,12 @@ class Volumes:
         self.recorded = _version(job)
 
     async def _annotate_job(self, job: FederatedJob, claim: str) -> None:
-        annotations = job.metadata.annotations
         mark = f"{self._key.name}/{claim}"
-        if annotations.get(CLAIM_ANNOTATION) == mark:
+        if job.metadata.annotations.get(CLAIM_ANNOTATION) == mark:
             return
+        patch = {"metadata": {"uid": self._key.uid, "annotations": {CLAIM_ANNOTATION: mark}}}
         try:
-            await self._api.annotate(JOBS, self._key, CLAIM_ANNOTATION, mark, is_first=not annotations)
+            await self._api.patch(JOBS, self._key.namespace, self._key.name, patch)
         except ApiRefusedError as error:
             if error.is_conflict:
                 raise

@@ -110,12 +110,6 @@ class FakeApi:
             raise conflict()
         return self._copy(self._store(kind, {**held, "status": self._copy(status)}, uid=uid_of(held)))
 
-    async def annotate(self, kind, key, name, value, *, is_first):
-        self._called("annotate", kind, key.name)
-        if held := self.find(kind, key.name):
-            annotations = {**held["metadata"].get("annotations", {}), name: value}
-            self._store(kind, {**held, "metadata": {**held["metadata"], "annotations": annotations}}, key.uid)
-
     async def patch(self, kind, namespace, name, changes):
         """Merge annotations."""
         self._called("merge", kind, name)
