@@ -179,8 +179,7 @@ class Observations:
             self._set_replica(action.pod.incarnation, None)
 
     def _keep_failures(self, is_kept: Callable[[str, CallFailure], bool]) -> None:
-        if not (failures := self._seen.failures):
-            return
+        failures = self._seen.failures
         left = {key: failure for key, failure in failures.items() if is_kept(key, failure)}
         if len(left) < len(failures):
             self.update(failures=left)

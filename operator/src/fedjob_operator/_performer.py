@@ -229,9 +229,9 @@ def _pause_after(action: Action, answer: Answer) -> float:
         case actions.Announce() if isinstance(answer, JobView) and answer.tag == action.seen:
             # The long poll has ended without news. A hub that is stopping ends it at once, so avoid a busy loop.
             return URGENT_SECONDS
-        case actions.CreatePod() | actions.DeletePod() | actions.DeleteJob() | actions.Appoint():
-            return SEEN_SECONDS
-        case actions.ShareReport():
+        case (
+            actions.CreatePod() | actions.DeletePod() | actions.DeleteJob() | actions.Appoint() | actions.ShareReport()
+        ):
             return SEEN_SECONDS
         case actions.Dismiss() if isinstance(answer, ClientInfo) and answer.is_fetching:
             return SEEN_SECONDS

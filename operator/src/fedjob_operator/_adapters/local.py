@@ -145,7 +145,7 @@ class JobFile:
             if folder == self._path.parent.resolve():
                 continue
             try:
-                job = JobFile(folder / JOB_FILE).load()
+                job = read_job(folder / JOB_FILE)
             except (OSError, ValueError):
                 continue  # not a run, or one from another version
             if job.metadata.name == name:

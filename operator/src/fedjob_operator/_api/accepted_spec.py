@@ -127,9 +127,8 @@ def spec_in_effect(record: str, edited: FederatedJobSpec, stage: Stage = Stage()
     accepted = FederatedJobSpec.model_validate_json(record)
     has_ended = stage.is_finished or stage.has_training_ended
     stage = replace(stage, may_correct=is_correction(accepted, edited, stage))
-    # Under this schedule, the number of rounds enters the rate, which all tasks of a round must share.
-    has_cosine = any(_schedule_name(spec) == "Cosine" for spec in (accepted, edited))
-    now = _Merge(stage=stage, takes_pending=False, rounds_wait=has_cosine and not stage.may_correct, ignored=[])
+    rounds_wait = _has_cosine(accepted, edited) and not stage.may_correct
+    now = _Merge(stage=stage, takes_pending=False, rounds_wait=rounds_wait, ignored=[])
     spec = now.spec(accepted, edited)
     if not now.ignored:
         return Merged(spec, spec)
@@ -141,17 +140,18 @@ def spec_in_effect(record: str, edited: FederatedJobSpec, stage: Stage = Stage()
     return Merged(spec, next_spec, tuple(now.ignored if has_ended else later.ignored))
 
 
-def _schedule_name(spec: FederatedJobSpec) -> str | None:
-    schedule = spec.training.learning_rate_schedule
-    return schedule.name if schedule else None
+def _has_cosine(*specs: FederatedJobSpec) -> bool:
+    """Return whether the number of rounds enters the learning rate, which all tasks of a round must share."""
+    schedules = (spec.training.learning_rate_schedule for spec in specs)
+    return any(schedule.name == "Cosine" for schedule in schedules if schedule)
 
 
 def without_pending(accepted: FederatedJobSpec, wanted: FederatedJobSpec) -> FederatedJobSpec:
     """Return a spec whose edits are known to be allowed, without those that hold only from a later round."""
     document = dump(wanted)
     former = dump(accepted)
-    has_cosine = "Cosine" in (_schedule_name(accepted), _schedule_name(wanted))
-    document["rounds"] = former["rounds"] if has_cosine else document["rounds"]
+    if _has_cosine(accepted, wanted):
+        document["rounds"] = former["rounds"]
     del document["clientGroups"][len(former["clientGroups"]) :]
     for name in ("training", "code"):
         _restore(f"spec.{name}", former.get(name, {}), document.get(name, {}))

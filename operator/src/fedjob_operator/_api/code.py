@@ -3,7 +3,6 @@
 from collections.abc import Iterable
 
 from fedjob_operator._api.resolve import evaluation_modes, federation_group, runs_own_code
-from fedjob_operator._api.site_code import site_code
 from fedjob_operator._api.spec import ClientGroup, CodeSpec, FederatedJobSpec
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -27,6 +26,21 @@ def algorithm_code(spec: FederatedJobSpec) -> CodeSpec | None:
         return None
     has_custom_algorithm = bool(module_of(spec.strategy.name))
     return code if has_custom_algorithm else None
+
+
+def site_code(spec: FederatedJobSpec) -> CodeSpec | None:
+    """Return the code of a federation's sites, if they get any.
+
+    They get a commit as pods do. An archive may have been packed only for pods, so it has to list their group.
+    """
+    code = spec.code
+    group = federation_group(spec)
+    if code is None or group is None:
+        return None
+    if group.name in code.groups:
+        return code
+    is_for_all_groups = code.git is not None and not code.groups
+    return code if is_for_all_groups and runs_own_code(spec, group) else None
 
 
 def groups_with_code(spec: FederatedJobSpec) -> list[ClientGroup]:

@@ -40,10 +40,7 @@ def key_problem(key: str) -> str | None:
     """Return why a key cannot be put on every object; ``None`` if it can."""
     if not _is_qualified_name(key):
         return "is not a valid key; write a name of at most 63 characters, such as team or example.com/cost-centre"
-    for pattern, reason in _RESERVED.items():
-        if re.fullmatch(pattern, key):
-            return reason
-    return None
+    return next((reason for pattern, reason in _RESERVED.items() if re.fullmatch(pattern, key)), None)
 
 
 def refused_keys(common: CommonMetadata | None) -> Iterator[str]:

@@ -85,15 +85,8 @@ def problems_of(error: ValidationError, model: type[BaseModel]) -> list[Problem]
 
 def path_of(location: Iterable[int | str]) -> str:
     """Return a location as in a manifest: ``spec.clientGroups[0].name``."""
-    text = ""
-    for part in location:
-        if isinstance(part, int):
-            text += f"[{part}]"
-        elif text:
-            text += f".{part}"
-        else:
-            text = part
-    return text
+    steps = (f"[{part}]" if isinstance(part, int) else f".{part}" for part in location)
+    return "".join(steps).removeprefix(".")
 
 
 def suggestion(name: str, known: Iterable[str]) -> str:

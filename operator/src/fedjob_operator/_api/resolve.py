@@ -101,16 +101,10 @@ def lacks_sites(spec: FederatedJobSpec) -> bool:
 
 def layout(spec: FederatedJobSpec) -> tuple[LayoutEntry, ...]:
     """Assign consecutive client indices to the groups."""
-    entries: list[LayoutEntry] = []
-    first = 0
-    for group in spec.client_groups:
-        count = group_capacity(group)
-        entries.append(LayoutEntry(group=group.name, first=first, count=count))
-        first += count
-    return tuple(entries)
+    return grown_layout((), spec, since=None)
 
 
-def grown_layout(known: Sequence[LayoutEntry], spec: FederatedJobSpec, *, since: int) -> tuple[LayoutEntry, ...]:
+def grown_layout(known: Sequence[LayoutEntry], spec: FederatedJobSpec, *, since: int | None) -> tuple[LayoutEntry, ...]:
     """Return a layout with further indices for the clients that a spec adds from a round on."""
     entries = list(known)
     for group in spec.client_groups:
@@ -358,13 +352,9 @@ def yields_model(spec: FederatedJobSpec) -> bool:
 
 def data_sections(spec: FederatedJobSpec) -> dict[str, DataSpec | DataOverride]:
     """Return ``spec.data`` and the ``data`` of each group by their paths, as far as they are set."""
-    sections: dict[str, DataSpec | DataOverride] = {}
-    if spec.data is not None:
-        sections["spec.data"] = spec.data
-    for index, group in enumerate(spec.client_groups):
-        if group.data is not None:
-            sections[f"spec.clientGroups[{index}].data"] = group.data
-    return sections
+    sections: dict[str, DataSpec | DataOverride | None] = {"spec.data": spec.data}
+    sections |= {f"spec.clientGroups[{index}].data": group.data for index, group in enumerate(spec.client_groups)}
+    return {path: data for path, data in sections.items() if data is not None}
 
 
 def data_name_path(index: int, group: ClientGroup) -> str:

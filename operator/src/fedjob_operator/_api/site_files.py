@@ -1,8 +1,7 @@
 """The settings that decide which files of a commit go to the sites of a federation."""
 
-from fedjob_operator._api.code import groups_with_code, imported_modules
+from fedjob_operator._api.code import groups_with_code, imported_modules, site_code
 from fedjob_operator._api.resolve import script_of
-from fedjob_operator._api.site_code import site_code
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._user_code.preparation import SiteFiles
 from fedjob_protocol._user_code.settings import entry_modules

@@ -187,6 +187,11 @@ def dump(model: BaseModel) -> Document:
     return model.model_dump(mode="json", by_alias=True, exclude_none=True)
 
 
+def named(items: object, name: object) -> Document:
+    """Return the entry with this name in a list, as of containers or volumes; an empty one if there is none."""
+    return next((item for item in entries(items) if item.get("name") == name), {})
+
+
 def _count_or_percent(least: int) -> tuple[BeforeValidator, WithJsonSchema]:
     """Return the validator and the schema of a count of at least `least`, or a percentage such as "20%"."""
 

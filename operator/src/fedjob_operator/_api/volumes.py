@@ -101,11 +101,10 @@ def record_of(claim: Document) -> VolumeRecord | None:
     """
     if text := annotation(claim, RECORD_ANNOTATION):
         record = VolumeRecord.model_validate(json.loads(text))
-        return (
-            record.model_copy(update={"spec": migrate(record.spec)})
-            if record.spec and not record.accepted_by
-            else record
-        )
+        if record.spec and not record.accepted_by:
+            return record.model_copy(update={"spec": migrate(record.spec)})
+        return record
+
     metadata = claim["metadata"]
     labels = as_object(metadata.get("labels"))
     # A job has at most 7 aggregators (spec.aggregator.replicas), with the indices 0 to 6.

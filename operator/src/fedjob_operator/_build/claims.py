@@ -8,7 +8,7 @@ from math import ceil
 
 from fedjob_operator._api.spec import ClientState
 from fedjob_operator._api.stateless import STATE_VOLUME, has_state_claims
-from fedjob_operator._api.types import Document, WhenDeleted, as_object, entries
+from fedjob_operator._api.types import Document, WhenDeleted, as_object, entries, named
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.merging import merged
 from fedjob_operator._build.names import CLIENT_CONTAINER, claim_name, client_claim_name, owned
@@ -89,16 +89,16 @@ def with_state_volume(spec: Document, claim: str | None) -> Document:
     ``spec`` has its templates, since they may move the folder. Without a ``claim``, the client is told that its folder
     is temporary.
     """
-    container = next(item for item in entries(spec.get("containers")) if item.get("name") == CLIENT_CONTAINER)
+    container = named(spec.get("containers"), CLIENT_CONTAINER)
     variables = {str(item.get("name")): item.get("value") for item in entries(container.get("env"))}
     folder = str(variables.get("FEDJOB_STATE_DIR") or "").rstrip("/")
     mounts = {str(item.get("mountPath")).rstrip("/"): item for item in entries(container.get("volumeMounts"))}
     enclosing_paths = [path for path in mounts if f"{folder}/".startswith(f"{path}/")]
     innermost_path = max(enclosing_paths, key=len, default="")
-    enclosing_volume = _volume_named(spec, as_object(mounts.get(innermost_path)).get("name"))
+    enclosing_volume = named(spec.get("volumes"), as_object(mounts.get(innermost_path)).get("name"))
     if _outlives_pod(enclosing_volume):
         return spec
-    volume = _volume_named(spec, STATE_VOLUME)
+    volume = named(spec.get("volumes"), STATE_VOLUME)
     if not volume and claim:
         volume = {"name": STATE_VOLUME, "persistentVolumeClaim": {"claimName": claim}}
     # A mount needs an absolute path that is still free. The kubelet expands $(NAME) in a variable, but not there.
@@ -108,10 +108,6 @@ def with_state_volume(spec: Document, claim: str | None) -> Document:
         return merged(spec, {"containers": [{"name": CLIENT_CONTAINER, "env": [variable]}]})
     mounted = {"name": CLIENT_CONTAINER, "volumeMounts": [{"name": STATE_VOLUME, "mountPath": folder}]}
     return merged(spec, {"containers": [mounted], "volumes": [volume]})
-
-
-def _volume_named(spec: Document, name: object) -> Document:
-    return next((volume for volume in entries(spec.get("volumes")) if volume.get("name") == name), {})
 
 
 def _outlives_pod(volume: Document) -> bool:

@@ -11,7 +11,7 @@ from fedjob_operator._api.resolve import script_of
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.site_files import site_files
 from fedjob_operator._api.spec import ClientGroup, CodeSpec
-from fedjob_operator._api.types import Document, as_object, entries
+from fedjob_operator._api.types import Document, as_object, entries, named
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.code_placement import with_architecture
 from fedjob_operator._build.gpu_pods import client_container
@@ -182,8 +182,7 @@ def identity_of(container: Document) -> Document:
 
 
 def _from_chart(spec: Document, program_name: str, settings: JobSettings) -> Document:
-    containers = entries(as_object(settings.template.get("spec")).get("containers"))
-    container = next((item for item in containers if item.get("name") == program_name), {})
+    container = named(as_object(settings.template.get("spec")).get("containers"), program_name)
     with_settings = {volume.get("name") for volume in entries(spec.get("volumes")) if _SETTINGS_VOLUMES & {*volume}}
     mounts = [
         mount

@@ -7,7 +7,7 @@ calls `give_way` before that merge, and the other functions after it.
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from fedjob_operator._api.types import Document, as_object, entries
+from fedjob_operator._api.types import Document, as_object, entries, named
 from fedjob_operator._build.merging import PROBES
 from fedjob_operator._build.names import AGGREGATOR_CONTAINER
 
@@ -81,7 +81,7 @@ def check_essentials(generated: Document, spec: Document, container: Document) -
         if name in numbers and port.get("containerPort") != numbers[name]:
             cause = f"the port {name} is {port.get('containerPort')}, but the program is called at {numbers[name]}"
             raise ValueError(f"template.spec.containers.ports: {cause}; give your port another name")
-    data = next((volume for volume in entries(spec.get("volumes")) if volume.get("name") == "data"), None)
+    data = named(spec.get("volumes"), "data")
     if generated["name"] == AGGREGATOR_CONTAINER and data and not data.get("persistentVolumeClaim"):
         cause = "the volume data has to be the claim on which this pod stores its state"
         raise ValueError(f"template.spec.volumes: {cause}; give your volume another name, or set storage.claimName")

@@ -12,7 +12,7 @@ from typing import Any
 from fedjob_operator._api.code import group_code
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.spec import ClientGroup, Evaluation
-from fedjob_operator._api.types import Document, as_object, entries
+from fedjob_operator._api.types import Document, as_object, entries, named
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.limit_ranges import ceiling
 from fedjob_operator._build.names import CLIENT_CONTAINER
@@ -30,8 +30,7 @@ def gpus_in(section: ClientGroup | Evaluation) -> int:
 
 def client_container(pod: object) -> Document:
     """Return the container of the client in a pod or template; an empty one if there is none."""
-    containers = entries(as_object(as_object(pod).get("spec")).get("containers"))
-    return next((container for container in containers if container.get("name") == CLIENT_CONTAINER), {})
+    return named(as_object(as_object(pod).get("spec")).get("containers"), CLIENT_CONTAINER)
 
 
 def claims_devices(template: Mapping[str, Any] | None) -> bool:

@@ -9,7 +9,7 @@ from functools import partial
 from typing import NamedTuple
 
 from fedjob_operator._api import resolve
-from fedjob_operator._api.site_code import site_code
+from fedjob_operator._api.code import site_code
 from fedjob_operator._api.types import ConditionType, EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config

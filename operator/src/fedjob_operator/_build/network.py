@@ -55,7 +55,12 @@ def network_policy(job: FederatedJob, settings: NetworkSettings) -> Document:
         http_rule(job_pods, dict(settings.operator)),
         {"ports": [{"port": "metrics", "protocol": "TCP"}], "from": [dict(settings.monitoring)]},
     ]
-    return _with_egress(job, ingress_policy(job, "pods", job_pods, ingress), settings)
+    aggregators = [pod_selector(job.metadata.uid, PodRole.AGGREGATOR)]
+    if job.status.origin:  # the job fetches its initial model there
+        aggregators.append(pod_selector(job.status.origin.uid, PodRole.AGGREGATOR))
+    policy = ingress_policy(job, "pods", job_pods, ingress)
+    policy["spec"] |= egress_fields(aggregators, settings)
+    return policy
 
 
 def preparation_policy(job: FederatedJob, settings: NetworkSettings) -> Document:
@@ -109,15 +114,6 @@ def http_rule(*peers: Document) -> Document:
     if peers:
         rule["from"] = list(peers)
     return rule
-
-
-def _with_egress(job: FederatedJob, policy: Document, settings: NetworkSettings) -> Document:
-    """Let a policy's pods call the aggregators of the job, and of the one that it begins with."""
-    job_uids = [job.metadata.uid]
-    if job.status.origin:
-        job_uids.append(job.status.origin.uid)
-    policy["spec"] |= egress_fields([pod_selector(uid, PodRole.AGGREGATOR) for uid in job_uids], settings)
-    return policy
 
 
 def egress_fields(aggregators: list[Document], settings: NetworkSettings) -> Document:

@@ -10,7 +10,7 @@ from functools import reduce
 from typing import Any, Final
 
 from fedjob_operator._api.settings import JobSettings
-from fedjob_operator._api.types import Document, as_object, entries
+from fedjob_operator._api.types import Document, as_object, named
 from fedjob_operator._build.conflicts import check_essentials, give_way, keep_https
 from fedjob_operator._build.merging import merged
 from fedjob_operator._build.names import (
@@ -133,10 +133,8 @@ def templated(spec: Document, template: Mapping[str, Any] | None, settings: JobS
     pod: Document = reduce(merged, templates, {"spec": spec})
     spec = _checked_object(pod.get("spec"), "template.spec")
     spec["restartPolicy"] = restart_policy  # templates cannot change it
-    container = next(
-        (item for item in entries(spec.get("containers")) if item.get("name") == generated_container["name"]), None
-    )
-    if container is None:
+    container = named(spec.get("containers"), generated_container["name"])
+    if not container:
         message = f"the container {generated_container['name']} is missing; add to it instead of removing it"
         raise ValueError(f"template.spec.containers: {message}")
     check_essentials(generated_container, spec, container)

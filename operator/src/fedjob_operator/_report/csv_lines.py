@@ -32,9 +32,7 @@ def field_lines(part: Answer, section: str, name: str, level: str = "", site: st
 def cell_lines(cells: Mapping[str, Answer], overall: Answer, section: str, name: str, level: str) -> Iterator[Line]:
     """Yield the figures in one row of a table: its cells by site, then the overall one, which has no site."""
     for site, cell in (*cells.items(), ("", overall)):
-        measures = cell.model_dump(by_alias=True, exclude_defaults=True)
-        if not measures:
-            measures = {"isHidden": True}
+        measures = cell.model_dump(by_alias=True, exclude_defaults=True) or {"isHidden": True}
         yield from measure_lines(measures, section, name, level, site)
 
 

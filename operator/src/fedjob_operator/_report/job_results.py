@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 
-from fedjob_operator._api.examples import examples_kind
+from fedjob_operator._api.examples import examples_kind, job_traits
 from fedjob_operator._api.resolve import client_privacy, data_set_name, evaluation_modes, traits
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -20,7 +20,6 @@ from fedjob_operator._core.state.clients import client_name, needs_evaluator
 from fedjob_operator._core.state.result import resulting_model
 from fedjob_protocol._numerics.tensors import Block, decode
 from fedjob_protocol._privacy.settings import DeclaredColumn
-from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._statistics.screening import hides_rows
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.preparation import Preparation, preparation_of
@@ -167,7 +166,7 @@ class JobResults:
     @property
     def model(self) -> ModelTraits:
         """The traits of the model."""
-        return model_traits(self.job.spec.model.name if self.is_built_in else None)
+        return job_traits(self.job)
 
     @property
     def is_analysis(self) -> bool:

@@ -79,10 +79,8 @@ def shown_causes(causes: Mapping[str, int], excluded: int, min_count: int) -> di
 
 def with_cover(hidden: Collection[str], sizes: Mapping[str, int]) -> set[str]:
     """Add the smallest other site or group to hidden ones: a total less all the others would reveal them."""
-    if not hidden:
-        return set()
     others = [name for name in sizes if name not in hidden]
-    if not others:
+    if not hidden or not others:
         return set(hidden)
     smallest = min(others, key=lambda name: sizes[name])
     return {*hidden, smallest}

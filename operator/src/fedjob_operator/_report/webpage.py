@@ -47,10 +47,7 @@ def as_html(report: Report) -> str:
 def _metric_columns(metrics: Metrics) -> dict[str, str]:
     """Return the title of each metric that is shown anywhere: the well-known ones first, then the others by name."""
     shown = set(metrics.overall).union(*metrics.sites.values())
-    columns = {name: title for name, title in METRIC_TITLES.items() if name in shown}
-    for name in sorted(shown):
-        columns.setdefault(name, name)
-    return columns
+    return {name: METRIC_TITLES.get(name, name) for name in (*METRIC_TITLES, *sorted(shown)) if name in shown}
 
 
 def _least_width(svg: str) -> int:

@@ -125,10 +125,8 @@ def report_part_of(job: FederatedJob, data: str | None = None) -> WorkloadReport
 
 def author_of(report: Report) -> WorkloadReport:
     """Return the ``REPORT`` of the workload that has built a report, and so can format it."""
-    for part in all_parts("report", WorkloadReport):
-        if part.has_completed(report):
-            return part
-    return WorkloadReport()
+    authors = (part for part in all_parts("report", WorkloadReport) if part.has_completed(report))
+    return next(authors, WorkloadReport())
 
 
 def workload_attributes() -> dict[str, RecordsAttribute]:

@@ -7,7 +7,6 @@ dropped if there are too many, or if the API server fails.
 import asyncio
 import hashlib
 import logging
-from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
@@ -106,7 +105,7 @@ class EventWriter:
     def __post_init__(self) -> None:
         self._writing: set[asyncio.Task[None]] = set()
         self._one_at_a_time = asyncio.Lock()
-        self._recent: deque[tuple[datetime, str]] = deque()
+        self._recent: list[tuple[datetime, str]] = []
         """Times of the Events of the last minutes, and the unique ids of their jobs."""
 
     def report(self, job: FederatedJob, before: FederatedJobStatus) -> None:
@@ -140,11 +139,7 @@ class EventWriter:
 
     def _has_room(self, job_uid: str, now: datetime) -> bool:
         """Return whether a job may have another Event now, and count it if so."""
-        while self._recent:
-            oldest, _ = self._recent[0]
-            if (now - oldest).total_seconds() < WINDOW_SECONDS:
-                break
-            self._recent.popleft()
+        self._recent = [(at, uid) for at, uid in self._recent if (now - at).total_seconds() < WINDOW_SECONDS]
         if sum(uid == job_uid for _, uid in self._recent) >= BURST:
             return False
         self._recent.append((now, job_uid))

@@ -9,22 +9,22 @@ A pod that has not started is *held up*, and *overdue* after that delay. A *look
 
 import asyncio
 import logging
+import re
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import CLAIMS, EVENTS, meta, name_of, text, time, uid_of
 from fedjob_operator._adapters.kube.pod_cache import PodCache
-from fedjob_operator._adapters.kube.pod_view import EPOCH, HeldUp, one_line
-from fedjob_operator._adapters.kube.stops import stop_from_events
+from fedjob_operator._adapters.kube.pod_view import EPOCH, HeldUp, cause_of, one_line
 from fedjob_operator._api.stateless import STATE_VOLUME
 from fedjob_operator._api.types import Document, as_object
 from fedjob_operator._core.state.observed import Cause
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
-from fedjob_protocol._kubernetes.pods.faults import HOLD_UPS
+from fedjob_protocol._kubernetes.pods.faults import HOLD_UPS, stop_of
 
 log = logging.getLogger(__name__)
 
@@ -41,6 +41,7 @@ _STATE_REMEDY: Final = "spec.clientState chooses its storageClassName; a group t
 _NO_CLASS: Final = "it has no StorageClass, so nothing provisions it; name one, or make one the default of the cluster"
 _SUMMARY: Final = "Unable to attach or mount volumes"
 """Start of Events that name the missing volumes but not the cause."""
+_FAILED_PROBE_OR_HOOK: Final = re.compile(r"failed (liveness|startup) probe|PostStartHook")
 
 
 def unprovisioned(claim: Document, events: Iterable[Document]) -> Cause:
@@ -65,6 +66,22 @@ def waiting_from_events(events: Iterable[Document]) -> Cause | None:
     reason = text(newest.get("reason"))
     message = text(newest.get("message"))
     return Cause(reason=HOLD_UPS[reason], message=one_line(f"{reason}: {message}" if message else reason))
+
+
+def stop_from_events(events: Iterable[Document]) -> Cause | None:
+    """Return why the kubelet has stopped a pod whose status does not say so. Pure.
+
+    The status lacks the kubelet's reason if the program exits with 0, and never mentions a failed probe or hook.
+    """
+    for event in events:
+        reason = text(event.get("reason"))
+        message = text(event.get("message"))
+        if reason == "Killing" and _FAILED_PROBE_OR_HOOK.search(message):
+            # The kubelet promises a restart whatever the pod's policy is.
+            return Cause(reason=Reason.TERMINATED, message=one_line(message.removesuffix(", will be restarted")))
+        if stop := stop_of({"reason": reason, "message": message}):
+            return cause_of(stop)
+    return None
 
 
 def _relevance(event: Document) -> tuple[bool, datetime]:
@@ -116,10 +133,7 @@ class HoldUps:
                     events = await self.api.list(EVENTS, self.cache.key.namespace, fields=fields, limit=EVENTS_PER_POD)
                 except ApiError as error:
                     log.warning("cannot list the Events of a pod that was stopped: %s", error)
-                cause = stop_from_events(events)
-                if cause:
-                    cause = replace(cause, message=one_line(cause.message))
-                self.cache.explain_stop(uid, cause)
+                self.cache.explain_stop(uid, stop_from_events(events))
 
     async def _explain_hold_ups(self) -> None:
         while True:

@@ -14,7 +14,7 @@ from types import MappingProxyType
 from typing import Final
 
 from fedjob_operator._adapters.kube.documents import integer, job_of, label, meta, text, time, uid_of
-from fedjob_operator._api.types import Document, as_object, entries
+from fedjob_operator._api.types import Document, as_object, entries, named
 from fedjob_operator._api.v1alpha1 import INDEX_LABEL, ROLE_LABEL
 from fedjob_operator._build.names import (
     CORRECTION_LABEL,
@@ -93,7 +93,7 @@ class _Pod:
         self.status = as_object(document.get("status"))
         self.is_over = self.status.get("phase") in ("Failed", "Succeeded")
         self.program_name = container_name(role)
-        self.container = _first(self.status.get("containerStatuses"), "name", self.program_name)
+        self.container = named(self.status.get("containerStatuses"), self.program_name)
         """Status of the program's container."""
         self.state = as_object(self.container.get("state"))
         self.terminated = as_object(self.state.get("terminated"))
@@ -104,7 +104,7 @@ class _Pod:
 
     def is_init(self, container: Document) -> bool:
         """Return whether a status is that of an init container that runs to its end, unlike a native sidecar."""
-        declared = _first(self.spec.get("initContainers"), "name", text(container.get("name")))
+        declared = named(self.spec.get("initContainers"), text(container.get("name")))
         is_listed = container in entries(self.status.get("initContainerStatuses"))
         return is_listed and declared.get("restartPolicy") != "Always"
 
@@ -135,10 +135,6 @@ class _Pod:
     def condition(self, kind: str) -> Document:
         """Return a condition of the pod."""
         return condition_of(self.status, kind)
-
-
-def _first(items: object, key: str, value: str) -> Document:
-    return next((item for item in entries(items) if item.get(key) == value), {})
 
 
 def _terminated(container: Document) -> Document:
@@ -281,7 +277,7 @@ def _phase(pod: _Pod) -> tuple[PodPhase, Cause | None]:
     """Return the pod's phase, and why the program ended, for good or the last time."""
     if pod.meta.get("deletionTimestamp"):
         disruption = faults.disruption_of(pod.status)
-        return PodPhase.STOPPING, _cause(disruption) if disruption else None
+        return PodPhase.STOPPING, cause_of(disruption) if disruption else None
     has_program_ended = pod.terminated and not pod.restarts_in_place
     if pod.is_over or has_program_ended or pod.ended_sidecar():
         return PodPhase.EXITED, _end(pod)
@@ -301,7 +297,8 @@ def _awaits_verdict(pod: _Pod, end: Cause) -> bool:
     return may_be_stopped and not pod.is_over
 
 
-def _cause(fault: PodFault, prefix: str = "") -> Cause:
+def cause_of(fault: PodFault, prefix: str = "") -> Cause:
+    """Return a fault as a cause, with its message in one printable line."""
     return Cause(reason=fault.reason, message=one_line(prefix + fault.message), is_disruption=fault.is_disruption)
 
 
@@ -355,7 +352,7 @@ def _waiting(pod: _Pod) -> Cause | None:
         node = one_line(text(pod.spec.get("nodeName")), 253)
         return Cause(reason=Reason.NODE_UNREACHABLE, message=f"node {node} is unreachable")
     if fault := faults.unscheduled(pod.document):
-        return _cause(fault)
+        return cause_of(fault)
     containers = (*entries(pod.status.get("initContainerStatuses")), *entries(pod.status.get("containerStatuses")))
     for check in (_container_waiting, _awaited):
         for container in containers:
@@ -395,8 +392,8 @@ def _container_waiting(pod: _Pod, container: Document) -> Cause | None:
     if fault is None:
         return None
     if container is pod.container or fault.reason is Reason.IMAGE_PULL_FAILED:
-        return _cause(fault)
-    return _cause(fault, f"container {text(container.get('name'))}: ")
+        return cause_of(fault)
+    return cause_of(fault, f"container {text(container.get('name'))}: ")
 
 
 def _end(pod: _Pod) -> Cause:
@@ -404,7 +401,7 @@ def _end(pod: _Pod) -> Cause:
     reason = text(pod.status.get("reason"))
     message = text(pod.status.get("message"))
     if stop := faults.stop_of(pod.status):
-        return _cause(stop)
+        return cause_of(stop)
     for container in entries(pod.status.get("initContainerStatuses")):
         if pod.is_init(container) and integer(_terminated(container).get("exitCode")):
             return _added_exit(pod, container, _terminated(container))
@@ -435,7 +432,7 @@ def _exit(pod: _Pod, terminated: Document) -> Cause:
 
 
 def _memory_limit(pod: _Pod) -> str:
-    declared = _first(pod.spec.get("containers"), "name", pod.program_name)
+    declared = named(pod.spec.get("containers"), pod.program_name)
     limits = as_object(as_object(declared.get("resources")).get("limits"))
     return str(limits.get("memory") or "")
 
@@ -450,7 +447,7 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
     prefix = f"container {one_line(container, 63)}: " if container else ""
     message = text(terminated.get("message"))
     if fault := faults.exit_fault(terminated, one_line(memory, 32)):
-        cause = _cause(fault, prefix)
+        cause = cause_of(fault, prefix)
         return cause.during(message) if fault.reason is Reason.OOM_KILLED else cause
     if is_program and (reported := _reported(message)):
         return reported
@@ -464,7 +461,8 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
         return with_client
     # Without a termination message this is the end of the log, whose last line is the most useful one.
     _, _, last_line = message.strip().rpartition("\n")
-    return Cause(reason=end.reason, message=prefix + _joined(end.message, one_line(last_line, 256)))
+    detail = one_line(last_line, 256)
+    return Cause(reason=end.reason, message=prefix + end.message + (f": {detail}" if detail else ""))
 
 
 def _reported(message: str) -> Cause | None:
@@ -473,7 +471,3 @@ def _reported(message: str) -> Cause | None:
         is_other_release = reported.reason is Reason.INVALID_SPEC and "FEDJOB_CONFIG" in reported.message
         return _OTHER_RELEASE if is_other_release else Cause(reason=reported.reason, message=one_line(reported.message))
     return _CANNOT_INSTALL if STEPS_MODULE in message and "No module named" in message else None
-
-
-def _joined(first: str, rest: str) -> str:
-    return f"{first}: {rest}" if rest else first
