@@ -86,6 +86,12 @@ def test_the_consent_screen_the_check_and_the_audit_log_have_one_list(tmp_path, 
     assert any("only masked" in line for line in shown) == (privacy is not None)
 
 
+def test_the_consent_screen_lists_the_flags_on_values_of_the_outcome(tmp_path):
+    member = Member(tmp_path, patients(), trainers=["builtin:logistic"])
+
+    assert "- which common values of the outcome count as no event" in consent_lines(study("ill ~ arm"), member.site)
+
+
 def test_the_manual_has_a_row_for_each_output():
     page = (MANUAL.parent / "reference/outputs.md").read_text(encoding="utf-8").replace("](../consortium/", "](")
     for group in all_outputs():

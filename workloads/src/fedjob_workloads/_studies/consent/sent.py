@@ -63,6 +63,7 @@ def outcome_comparison(facts: StudyAtSite) -> Iterator[str]:
     if not facts.is_screened:
         yield "to compare the arms: the patients of each, and those without an outcome, rounded down to minCell"
     yield "whether many outcomes are missing, also in one arm, and whether each kind of event is frequent or absent"
+    yield "which common values of the outcome count as no event"
 
 
 @sum_kind(Need.NOTHING, Listed.OPTIONAL)
