@@ -5,8 +5,7 @@ operator adds the findings to those that compare the sites' columns before round
 only the study, and no data.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TypeAlias
 
 from fedjob_protocol._codes.errors import shortened
@@ -19,8 +18,8 @@ from fedjob_workloads._tables.survey import warnings as _warnings
 from fedjob_workloads._tables.survey.rules import CODINGS
 from fedjob_workloads._tables.survey.warnings import CHECK_UNIT, CONFIRM, GAP_OR_VALID, RECODE, SOME_SITE
 
-_SitesWith: TypeAlias = Callable[[InputFlag | tuple[int, int]], str]
-"""Returns the sites that have raised a flag or a coding for one input."""
+_SitesWith: TypeAlias = Mapping[InputFlag | tuple[int, int], str]
+"""The sites that have raised a flag or a coding for one input."""
 
 
 def plain_findings(inputs: Sequence[StudyInput], sites: Mapping[str, SiteOutline]) -> Findings:
@@ -45,19 +44,19 @@ def described(inputs: Sequence[StudyInput], sites: Mapping[str, str]) -> Finding
     warnings: list[str] = []
     notes: list[str] = []
     for position, study_input in enumerate(inputs):
-        sites_with = partial(_sites_with, sites, position)
+        sites_with = {flag: sites.get(flag_name(position, flag), "") for flag in (*InputFlag, *CODINGS)}
         placeholders = warnings if study_input.may_be_excluded else errors
         placeholders += _placeholders(study_input, sites_with)
         if other_coding := _other_coding(study_input, sites_with):
             errors.append(other_coding)
         else:
             errors += _other_values(study_input, sites_with)
-        if sites_with(InputFlag.CENSORED_CODES):
+        if sites_with[InputFlag.CENSORED_CODES]:
             warnings.append(competing_events(study_input.name))
         if where := sites.get(share_flag(position)):
             problem = f"the subset {study_input.name} keeps a very different share of the rows than at the other sites"
             warnings.append(f"{where}: {problem}; check the units, codes and missing values of its columns there")
-        if withholding := sites.get(flag_name(position, InputFlag.WITHHELD)):
+        if withholding := sites_with[InputFlag.WITHHELD]:
             reason = "the site has too few patients for quartiles, or its policy allows none"
             notes.append(f"{withholding}: the numbers of {_subject(study_input)} are not compared: {reason}")
     if OTHER_SHARE in sites:
@@ -71,15 +70,11 @@ def described(inputs: Sequence[StudyInput], sites: Mapping[str, str]) -> Finding
     return Findings(errors=[*dict.fromkeys(errors)], warnings=[*dict.fromkeys(warnings)], notes=[*dict.fromkeys(notes)])
 
 
-def _sites_with(sites: Mapping[str, str], position: int, flag: InputFlag | tuple[int, int]) -> str:
-    return sites.get(flag_name(position, flag), "")
-
-
 def _placeholders(study_input: StudyInput, sites_with: _SitesWith) -> Iterator[str]:
     name = repr(study_input.name)
-    if where := sites_with(InputFlag.MISSING_CODE):
+    if where := sites_with[InputFlag.MISSING_CODE]:
         yield _warnings.missing_code(where, name)
-    if where := sites_with(InputFlag.PLACEHOLDER_DATE):
+    if where := sites_with[InputFlag.PLACEHOLDER_DATE]:
         problem = "has a date such as 1900-01-01 or 9999-12-31 that stands out from all its others"
         yield f"{where}: column {name} {problem}; {GAP_OR_VALID}"
 
@@ -87,10 +82,10 @@ def _placeholders(study_input: StudyInput, sites_with: _SitesWith) -> Iterator[s
 def _other_coding(study_input: StudyInput, sites_with: _SitesWith) -> str | None:
     name = repr(study_input.name)
     # "at at least one site" would read badly.
-    codings = {each: where.replace(SOME_SITE, "one or more sites") for each in CODINGS if (where := sites_with(each))}
+    codings = {each: where.replace(SOME_SITE, "one or more sites") for each in CODINGS if (where := sites_with[each])}
     if line := _warnings.other_codes(name, codings):
         return line
-    if where := sites_with(InputFlag.OTHER_SPELLING):
+    if where := sites_with[InputFlag.OTHER_SPELLING]:
         values = shortened([*map(repr, study_input.named_values)], 5)
         problem = f"lacks a value that the subset names ({values}), and has one that other sites lack"
         remedy = f"in {RECODE}, map it under values, or list it under valid if it means something else"
@@ -99,9 +94,9 @@ def _other_coding(study_input: StudyInput, sites_with: _SitesWith) -> str | None
 
 
 def _other_values(study_input: StudyInput, sites_with: _SitesWith) -> Iterator[str]:
-    if where := sites_with(InputFlag.CONSTANT):
+    if where := sites_with[InputFlag.CONSTANT]:
         yield _warnings.constant(where, repr(study_input.name))
-    elif where := sites_with(InputFlag.FAR):
+    elif where := sites_with[InputFlag.FAR]:
         problem = f"{where}: {_subject(study_input)} has a median far from that of the others"
         if study_input.kind is InputKind.SUBSET_COLUMN:
             yield f"{problem} before the subset applies; {CHECK_UNIT}"

@@ -14,7 +14,6 @@ from statistics import median
 from typing import Final
 
 from fedjob_protocol._numerics.sums import added
-from fedjob_workloads._studies.inputs.outcome_rules import binomial_deviance
 from fedjob_workloads._studies.inputs.totals import (
     PooledInput,
     PooledOutline,
@@ -25,7 +24,7 @@ from fedjob_workloads._studies.inputs.totals import (
 from fedjob_workloads._studies.schemas.inputs import InputKind, StudyInput
 from fedjob_workloads._studies.schemas.outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
 from fedjob_workloads._tables.survey.flags import NEARLY_FAR
-from fedjob_workloads._tables.survey.rules import BEYOND_CHANCE, CODINGS, ENOUGH_ROWS, Sample, is_far
+from fedjob_workloads._tables.survey.rules import CODINGS, ENOUGH_ROWS, Sample, differ_beyond_chance, is_far
 
 OTHER_SHARE: Final = "other_share"
 """The flag of a site that keeps a very different share of its rows."""
@@ -179,12 +178,8 @@ def _keeps_other_share(here: KeptRows, elsewhere: KeptRows) -> bool:
     if not (0 < here.kept <= here.offered and 0 < elsewhere.kept <= elsewhere.offered):
         return False
     low, high = sorted([here.kept / here.offered, elsewhere.kept / elsewhere.offered])
-    has_small_odds_ratio = high * (1 - low) < SHARE_ODDS_RATIO * low * (1 - high)
-    if high - low < SHARE_DIFFERENCE or has_small_odds_ratio:
-        return False
-    share = (here.kept + elsewhere.kept) / (here.offered + elsewhere.offered)
-    g_statistic = binomial_deviance(*here, share) + binomial_deviance(*elsewhere, share)
-    return g_statistic > BEYOND_CHANCE**2
+    has_large_odds_ratio = high * (1 - low) >= SHARE_ODDS_RATIO * low * (1 - high)
+    return high - low >= SHARE_DIFFERENCE and has_large_odds_ratio and differ_beyond_chance(here, elsewhere)
 
 
 def _as_sample(quartiles: Quartiles) -> Sample:

@@ -11,7 +11,6 @@ value that sites only have instead of the event may be their word for it.
 An entry's name begins with the position of its outcome in the question, as in ``0/competing/lacks/0.1``.
 """
 
-import math
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from typing import Final, NamedTuple
@@ -21,7 +20,7 @@ from fedjob_workloads._studies.schemas.outcomes import MANY_GAPS, AskedOutcome
 from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula.terms import distinct
 from fedjob_workloads._tables.formula.tree import Node
-from fedjob_workloads._tables.survey.rules import BEYOND_CHANCE
+from fedjob_workloads._tables.survey.rules import BEYOND_CHANCE, binomial_deviance, differ_beyond_chance
 
 CAUSES: Final = ("event", "competing", "neither")
 SHARES: Final = (0.02, 0.05, 0.1, 0.2, 0.4)
@@ -84,11 +83,7 @@ def _has_more(high: Tally, low: Tally) -> bool:
         return False
     if high.having / high_patients - low_having / low.patients < GAP_DIFFERENCE:
         return False
-    share = (high.having + low_having) / (high_patients + low.patients)
-    g_statistic = binomial_deviance(high.having, high_patients, share) + binomial_deviance(
-        low_having, low.patients, share
-    )
-    return g_statistic > BEYOND_CHANCE**2
+    return differ_beyond_chance((high.having, high_patients), (low_having, low.patients))
 
 
 def has_many_gaps(gaps: Tally) -> bool:
@@ -111,9 +106,3 @@ def _is_above(tally: Tally, share: float, errors: float) -> bool:
     patients = tally.patients + tally.slack
     is_larger = tally.having >= max(MIN_CELL, share * patients)
     return is_larger and binomial_deviance(tally.having, patients, share) > errors**2
-
-
-def binomial_deviance(having: int, patients: int, share: float) -> float:
-    """Return the squared distance of a count from the one that a share predicts, in standard errors."""
-    cells = ((having, share * patients), (patients - having, (1 - share) * patients))
-    return 2 * sum(count * math.log(count / expected) for count, expected in cells if count)

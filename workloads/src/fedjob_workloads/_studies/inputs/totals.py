@@ -15,9 +15,10 @@ from pydantic import Field
 
 from fedjob_protocol._numerics.sums import from_fixed, is_blinded, to_fixed
 from fedjob_protocol._tables.summary import Count
-from fedjob_protocol.wire import MAX_SAFE_INTEGER, Message, is_absent
+from fedjob_protocol.wire import Message, is_absent
 from fedjob_workloads._studies.schemas.inputs import InputKind, StudyInput
 from fedjob_workloads._studies.schemas.outline import LARGEST_FIGURE, VALUE_HASHES, KeptRows, Quartiles, SiteOutline
+from fedjob_workloads._tables.survey.totals import clamped_count
 
 _HASHES_PER_SUM: Final = 8
 _BITS_PER_HASH: Final = 24
@@ -85,7 +86,7 @@ def blinded_sums(inputs: Sequence[StudyInput], site: SiteOutline) -> list[str]:
 def pooled_outline(inputs: Sequence[StudyInput], totals: Mapping[str, int]) -> PooledOutline:
     """Read the total of the vectors."""
     sums = Counter(totals)
-    rows = KeptRows(_clamped_count(sums["kept"]), _clamped_count(sums["offered"]))
+    rows = KeptRows(clamped_count(sums["kept"]), clamped_count(sums["offered"]))
     if is_blinded(sums["kept"]):
         rows = KeptRows(kept=0, offered=0)
     pooled = (_pooled_input(study_input, position, sums) for position, study_input in enumerate(inputs))
@@ -113,16 +114,16 @@ def _pooled_input(study_input: StudyInput, position: int, sums: Counter[str]) ->
             if sites := (sums[name] >> shift) % (1 << _BITS_PER_HASH):
                 sites_by_value[value] = sites
     quartiles = mean_quartiles(
-        _clamped_count(sums[f"{position}/patients"]),
+        clamped_count(sums[f"{position}/patients"]),
         from_fixed(sums[f"{position}/median"]),
         from_fixed(sums[f"{position}/range"]),
     )
-    rows = KeptRows(_clamped_count(sums[f"{position}/kept"]), _clamped_count(sums[f"{position}/offered"]))
+    rows = KeptRows(clamped_count(sums[f"{position}/kept"]), clamped_count(sums[f"{position}/offered"]))
     return PooledInput(
         rows=rows if rows.kept else None,
         input=study_input,
         quartiles=quartiles,
-        sites_with_values=_clamped_count(sums[f"{position}/sites"]),
+        sites_with_values=clamped_count(sums[f"{position}/sites"]),
         sites_by_value=sites_by_value,
     )
 
@@ -131,8 +132,3 @@ def _place_of_value(position: int, value: int) -> tuple[str, int]:
     """Return the entry that has the counter for a value's hash, and the counter's lowest bit within it."""
     block, place = divmod(value, _HASHES_PER_SUM)
     return f"{position}/values/{block}", place * _BITS_PER_HASH
-
-
-def _clamped_count(total: int) -> int:
-    """Keep a total within its field, whatever a party has added."""
-    return min(max(total, 0), MAX_SAFE_INTEGER)

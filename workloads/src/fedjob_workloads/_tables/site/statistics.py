@@ -161,7 +161,6 @@ class _Summariser:
         self._names_all = names_all
         self._has_outcome = site.design.outcome is not Outcome.NONE
         self._withheld_keys = withheld_columns(site, limits.min_cell)
-        self._is_survival = site.design.outcome is Outcome.SURVIVAL
         is_first_question = question == Question()
         self.inspection = Inspection(site, train, limits, logs=is_first_question)
 
@@ -172,8 +171,6 @@ class _Summariser:
         column = replace(column, values=column.values[self._train.numbers])
         known_levels = self._question.known.get(column.key, ())
         summary = summarise_column(column, labels, known_levels, self._min_cell, self._patients)
-        if self._is_survival and summary.leak is Leak.SEPARATES:  # the time in another unit, rounded
-            summary = summary.model_copy(update={"leak": Leak.REPEATS})
         may_leak_by_missing = self._has_outcome and summary.missing > 0
         if may_leak_by_missing and summary.leak is not Leak.REPEATS:  # that would be the stronger finding
             outcome = self._train.outcome.values[self._train.numbers]

@@ -413,9 +413,7 @@ def _judge_flags(
         return
     findings.errors += _other_digits(column)
     findings.errors += _far_numbers(column, summary.design)
-    if (
-        "constant" in sites and "varies" in sites
-    ):  # a column that is constant everywhere, as a region, is meant to differ
+    if "constant" in sites and "varies" in sites:  # one that is constant everywhere, as a region, is meant to differ
         findings.errors.append(_warnings.constant(sites["constant"], name))
     findings.warnings += _warnings.differences(name, values, sites, lacking=len(flags.get("lacks", ())))
 

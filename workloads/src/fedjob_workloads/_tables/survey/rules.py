@@ -138,20 +138,25 @@ def is_far(here: Sample, others: Sample, share: float = 1.0, *, is_time: bool = 
     return abs(here.mean - others.mean) > max(limit, by_chance * wide)
 
 
-def _is_too_few(having_here: int, rows: int, having_anywhere: int, all_rows: int) -> bool:
-    """Return whether a site has far fewer rows with a value than the others, by the G-test."""
-    elsewhere = having_anywhere - having_here
-    other_rows = all_rows - rows
+def binomial_deviance(having: int, patients: int, share: float) -> float:
+    """Return the squared distance of a count from the one that a share predicts, in standard errors."""
+    cells = ((having, share * patients), (patients - having, (1 - share) * patients))
+    return 2 * sum(count * math.log(count / expected) for count, expected in cells if count)
+
+
+def differ_beyond_chance(*groups: tuple[int, int]) -> bool:
+    """Compare shares by the G-test. Each group is the number of its rows that have a trait, and that of all."""
+    share = sum(having for having, _ in groups) / sum(rows for _, rows in groups)
+    return sum(binomial_deviance(having, rows, share) for having, rows in groups) > BEYOND_CHANCE**2
+
+
+def _is_too_few(having_here: int, rows: int, elsewhere: int, other_rows: int) -> bool:
+    """Return whether a site has far fewer rows with a value than the others."""
     are_counts_valid = 0 <= having_here < rows and 0 < elsewhere <= other_rows
     is_four_times_rarer = 4 * having_here * other_rows < elsewhere * rows
     if not are_counts_valid or not is_four_times_rarer:
         return False
-
-    def likelihood(having: int, among: int) -> float:
-        return sum(count * math.log(count / among) for count in (having, among - having) if count)
-
-    gain = likelihood(having_here, rows) + likelihood(elsewhere, other_rows) - likelihood(having_anywhere, all_rows)
-    return 2 * gain > BEYOND_CHANCE**2
+    return differ_beyond_chance((having_here, rows), (elsewhere, other_rows))
 
 
 def _frequent(pooled: Mapping[str, int]) -> set[str]:
@@ -166,19 +171,10 @@ def lacking(summary: SiteSummary, part: ColumnSummary, pooled: Mapping[str, int]
     if rows < MIN_CELL:
         return set()
     unreported_rows = rows - sum(reported.values())
-    all_rows = sum(pooled.values()) + unreported_rows
+    other_rows = sum(pooled.values()) - sum(reported.values())
     most_hidden = min(unreported_rows, summary.min_cell - 1)  # an unreported value is taken to have this many rows
-    rare_here = (key for key in _frequent(pooled) if reported.get(key, 0) < summary.min_cell)
-    return {
-        key
-        for key in rare_here
-        if _is_too_few(
-            having_here=reported.get(key, most_hidden),
-            rows=rows,
-            having_anywhere=pooled[key] + most_hidden,
-            all_rows=all_rows,
-        )
-    }
+    rare = {key: reported.get(key, most_hidden) for key in _frequent(pooled) if reported.get(key, 0) < summary.min_cell}
+    return {key for key, here in rare.items() if _is_too_few(here, rows, pooled[key] + most_hidden - here, other_rows)}
 
 
 def column_flags(summary: SiteSummary, part: ColumnSummary, total: PooledColumn) -> Iterator[str]:

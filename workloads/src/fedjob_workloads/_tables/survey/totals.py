@@ -23,7 +23,7 @@ from fedjob_protocol._tables.summary import (
     SurveyedSite,
     TableSurvey,
 )
-from fedjob_protocol.wire import MAX_MESSAGE
+from fedjob_protocol.wire import MAX_MESSAGE, MAX_SAFE_INTEGER
 from fedjob_workloads._tables.survey.pooling import pool
 from fedjob_workloads._tables.survey.warnings import SOME_SITE
 
@@ -36,7 +36,6 @@ FLAGS: Final = ("hides_values", "unlisted", "unlisted_rare", *Leak)
 """Entries that count sites: those that hide rare numbers; those with a common, or a rare, value besides the declared
 ones; and those at each degree to which the column gives the label away (`Leak`)."""
 _SAMPLE_COUNTS: Final = ("rows", "outside_subset", "incomplete", "few_gaps", "withdrawn")
-_MAX_COUNT: Final = 1 << 53
 _PATIENT_ROWS: Final = {1 << power: f"patient_rows/{1 << power}" for power in range(MAX_PATIENT_ROWS.bit_length())}
 """For each value of `SiteSummary.patient_rows`: the entry that counts the sites with it."""
 
@@ -79,8 +78,8 @@ def sample_figures(summary: SiteSummary) -> dict[str, int]:
 
 
 def _total_sample(blank: SampleCounts, totals: Mapping[str, int]) -> SampleCounts:
-    counts = {name: _clamped_count(totals[f"sample/{name}"]) for name in _SAMPLE_COUNTS}
-    missing = {name: _clamped_count(totals[f"sample/missing/{name}"]) for name in blank.missing}
+    counts = {name: clamped_count(totals[f"sample/{name}"]) for name in _SAMPLE_COUNTS}
+    missing = {name: clamped_count(totals[f"sample/missing/{name}"]) for name in blank.missing}
     return blank.model_copy(update={**counts, "missing": missing})
 
 
@@ -93,8 +92,8 @@ def total_summary(blank: SiteSummary, totals: Mapping[str, int]) -> SiteSummary:
     """Return the summary of all sites together. Pooling it gives what pooling their own summaries would."""
     label, outcome, *others = (_column(column, place, totals) for place, column in places(blank))
     time = None if blank.time is None else others.pop(0)
-    counts: dict[str, object] = {name: _clamped_count(totals[name]) for name in COUNTS}
-    counts[UNREADABLE] = _clamped_count(totals.get(UNREADABLE, 0)) or None
+    counts: dict[str, object] = {name: clamped_count(totals[name]) for name in COUNTS}
+    counts[UNREADABLE] = clamped_count(totals.get(UNREADABLE, 0)) or None
     counts["patient_rows"] = max((rows for rows, name in _PATIENT_ROWS.items() if totals.get(name)), default=None)
     if blank.sample:
         counts["sample"] = _total_sample(blank.sample, totals)
@@ -143,19 +142,19 @@ def _column(blank: ColumnSummary, place: str, totals: Mapping[str, int]) -> Colu
         levels = blank.levels if blank.kind is Kind.CATEGORY else ()
         unknown = {"hides_values": True, "levels": levels, "has_rare": has_others, "has_unknown": has_others}
         return blank.model_copy(update=unknown)
-    rows = {level.key: _clamped_count(totals[f"{place}rows/{level.key}"]) for level in blank.levels}
+    rows = {level.key: clamped_count(totals[f"{place}rows/{level.key}"]) for level in blank.levels}
     rare = [key for key in rows if totals[f"{place}rare/{key}"]]
-    counted = _clamped_count(totals[f"{place}counted"])
+    counted = clamped_count(totals[f"{place}counted"])
     if blank.kind is Kind.NUMBER and sum(rows.values()) < counted:  # numbers have levels only if all are 0 or 1
         rows = dict.fromkeys(rows, 0)
         rare = []
     leaks = {leak for leak in Leak if totals[place + leak]}
-    if len(leaks) > 1:  # the sites disagree, so take the middle degree, which only warns
+    if len(leaks) > 1:  # the sites disagree, so take the middle degree
         leaks = {Leak.SEPARATES}
     hides_values = bool(totals[f"{place}hides_values"])
     is_withheld = hides_values and blank.kind is Kind.CATEGORY  # by all sites of a project; any level may then occur
     fields = {
-        "missing": _clamped_count(totals[f"{place}missing"]),
+        "missing": clamped_count(totals[f"{place}missing"]),
         "counted": counted,
         "total": totals[f"{place}total"],
         "squares": totals[f"{place}squares"],
@@ -172,6 +171,6 @@ def _column(blank: ColumnSummary, place: str, totals: Mapping[str, int]) -> Colu
     return blank.model_copy(update=fields)
 
 
-def _clamped_count(total: int) -> int:
+def clamped_count(total: int) -> int:
     """Keep a total within its field, whatever a party has added."""
-    return min(max(total, 0), _MAX_COUNT)
+    return min(max(total, 0), MAX_SAFE_INTEGER)
