@@ -14,7 +14,6 @@ from fedjob_operator._api.examples import job_traits
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import built_in_data, built_in_model, client_privacy, data_name_path
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.workload import WorkloadRules
 from fedjob_protocol._messages.group_data import united_parameters
@@ -31,6 +30,7 @@ class FineTuningRules(WorkloadRules):
 
     uses_torch = True
     optimizers: ClassVar[Mapping[str, type[Message]]] = {**OPTIMIZERS, "AdamW": AdamParameters}
+    client_pod = staticmethod(with_room_for_base)
 
     @override
     def data_set_problems(self, spec: FederatedJobSpec, /) -> Iterator[Problem]:
@@ -44,10 +44,6 @@ class FineTuningRules(WorkloadRules):
     def setting_problems(self, spec: FederatedJobSpec, /) -> Iterable[Problem]:
         yield from dict.fromkeys(_label_problems(spec))  # without the duplicates from groups that share spec.data
         yield from _precision_problems(spec)
-
-    @override
-    def client_pod(self, pod_spec: Document, /) -> Document:
-        return with_room_for_base(pod_spec)
 
     @override
     def modules_after_torch(self, spec: FederatedJobSpec, /) -> list[str]:

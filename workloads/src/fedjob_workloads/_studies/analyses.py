@@ -137,11 +137,7 @@ def _terms(formula: Node) -> list[str]:
 
 def _conditions(subset: Node | None) -> list[str]:
     """Return the conditions that a row has to meet."""
-    if subset is None:
-        return []
-    if subset.is_call("&", "("):
-        return sorted({key for part in subset.arguments for key in _conditions(part)})
-    return [subset.key]
+    return sorted({condition.key for condition in functions.joined_conditions(subset)})
 
 
 def _factors(model: Selection) -> frozenset[str]:

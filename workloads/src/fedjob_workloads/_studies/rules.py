@@ -41,11 +41,7 @@ class StudyRules(WorkloadRules):
         "localSteps": "a study with a formula has no optimizer at the sites; remove it",
         "vectorize": "a study with a formula trains nothing at the sites",
     }
-
-    @override
-    def data_parameter_problems(self, parameters: Mapping[str, Any], /) -> Iterator[tuple[str, str]]:
-        """Yield each data parameter that does not go with a formula, and the reason."""
-        return contradictions(parameters)
+    data_parameter_problems = staticmethod(contradictions)
 
     @override
     def setting_problems(self, spec: FederatedJobSpec, /) -> Iterator[Problem]:

@@ -13,7 +13,6 @@ from typing_extensions import override
 from fedjob_client._training.surveyed import TrialRound
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ClientError
-from fedjob_client.trainer import Trainer
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._records.site_names import with_site_names
 from fedjob_protocol._statistics.interface import with_findings
@@ -36,7 +35,7 @@ from fedjob_workloads._studies.site.project.analysis import in_project
 from fedjob_workloads._studies.site.project.cohort import FormulaCohort
 from fedjob_workloads._studies.site.source import StudySource
 from fedjob_workloads._studies.site.table import StudyTable
-from fedjob_workloads._tables.pooled.submission import Analysis, CohortRows
+from fedjob_workloads._tables.pooled.submission import CohortRows
 from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.schemas.rehearsal import Rehearsal
 from fedjob_workloads._tables.site.guard import TableGuard
@@ -48,13 +47,13 @@ from fedjob_workloads._tables.site.workload import NamedAnalysis, TableWorkload
 class StudyTrainerPart(TableWorkload):
     """The part ``trainer`` of studies."""
 
+    project_analysis = staticmethod(in_project)
+    check_loaded = staticmethod(description.check_lines)
+    audited_columns = staticmethod(description.audited_columns)
+
     @override
     def open_table(self, job: TableJob) -> TableGuard:
         return StudyGuard(StudySource(job))
-
-    @override
-    def project_analysis(self, config: ClientConfig, project: Project, rows: CohortRows) -> Analysis:
-        return in_project(config, project, rows)
 
     @override
     def cohort_rows(self, project: Project, table: Table, since: Array | None, epoch: int) -> CohortRows:
@@ -124,14 +123,6 @@ class StudyTrainerPart(TableWorkload):
             line=f"formula: this client would analyse {rows}; `fedjob check` compares all sites",
             results={"name": config.site_algorithm.name, "results": [], "rows": len(frame)},
         )
-
-    @override
-    def check_loaded(self, config: ClientConfig, trainer: Trainer) -> list[str] | None:
-        return description.check_lines(config, trainer)
-
-    @override
-    def audited_columns(self, trainer: Trainer) -> list[str] | None:
-        return description.audited_columns(trainer)
 
 
 def _study_table(site: SiteTable) -> StudyTable:

@@ -9,11 +9,10 @@ from typing import Final
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened, with_close_match
-from fedjob_protocol._federation.analyses import Analysis
 from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._federation.units import Columns, unit_key
-from fedjob_protocol._federation.workload import Sample, WorkloadAnalyses
+from fedjob_protocol._federation.workload import WorkloadAnalyses
 from fedjob_protocol._tables.keys import in_order, name_key
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._tables.formula import functions
@@ -30,13 +29,8 @@ MAX_LEVELS: Final = 1000
 class TableAnalyses(WorkloadAnalyses):
     """The part ``analyses`` of tables."""
 
-    @override
-    def covers(self, listed: Analysis, asked: Analysis, sample: Sample) -> bool:
-        return covers(listed, asked, sample)
-
-    @override
-    def check_derived(self, derived: Mapping[str, str], columns: Collection[str] | None) -> None:
-        check_derived(derived, columns)
+    covers = staticmethod(covers)
+    check_derived = staticmethod(check_derived)
 
     @override
     def sample_problems(self, columns: Collection[str], complete: Collection[str], subset: str | None) -> Iterator[str]:

@@ -12,9 +12,7 @@ from fedjob_workloads._tables.reading.catalogs import catalog_locations
 class TableFiles(WorkloadFiles):
     """The part ``files`` of tables. Every client with a data path imports it."""
 
-    @override
-    def companions(self, location: str) -> list[str]:
-        return catalog_locations(location)
+    companions = staticmethod(catalog_locations)
 
     @override
     def export_query(self, database: str, query: str, file: Path, twin: Path) -> None:

@@ -11,7 +11,6 @@ from fedjob_operator._core.state.workload import WorkloadStatus
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
 from fedjob_protocol._tables.preparation import INTERCEPT, Preparation
-from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_workloads._tables.survey.member_advice import with_member_advice
 
@@ -19,9 +18,7 @@ from fedjob_workloads._tables.survey.member_advice import with_member_advice
 class TableStatus(WorkloadStatus):
     """The part ``status`` of tables."""
 
-    @override
-    def shown_survey(self, spec: FederatedJobSpec, survey: TableSurvey, /) -> TableSurvey:
-        return with_member_advice(spec, survey)
+    shown_survey = staticmethod(with_member_advice)
 
     @override
     def preparation_problem(self, spec: FederatedJobSpec, preparation: Preparation, /) -> str | None:

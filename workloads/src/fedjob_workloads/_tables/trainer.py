@@ -32,16 +32,14 @@ from fedjob_workloads._tables.site.without_pandas import hide_pandas
 class DataSetsPart(TablesPart):
     """The part ``trainer`` of the data sets ``table``, ``images`` and ``texts``."""
 
+    load_libraries = staticmethod(load_libraries)
+
     @override
     def begin_process(self, config: ClientConfig) -> None:
         hide_pandas(config)
         # The job's owner reads this log. It tells missing and rare values, which the noise is meant to hide.
         if differential(config.privacy, PrivacyUnit.RECORD):
             logging.getLogger(TableTrainer.__module__).setLevel(logging.ERROR)
-
-    @override
-    def load_libraries(self) -> None:
-        load_libraries()
 
     @override
     def surveyed_trainer(

@@ -20,7 +20,7 @@ from fedjob_workloads._studies.paper.curves import group_curves
 from fedjob_workloads._studies.paper.differences import Counts, without_counts
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.estimates import coefficient, crude_estimates, site_effects, threshold
-from fedjob_workloads._studies.paper.flow import further_flow, hides_total, main_flow, row_flow
+from fedjob_workloads._studies.paper.flow import further_flow, hides_total, row_flow
 from fedjob_workloads._studies.paper.methods import methods, omissions
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.passages import with_passages
@@ -72,7 +72,10 @@ def analysis(report: Paper, words: Wording, hidden: frozenset[Counts] = frozense
     events = arms.events.overall.count if arms.events else None
     flow = row_flow(result.flow, events, names, min_count)
     is_total_hidden = not report.project and hides_total(result, min_count)  # a project's other reports have the total
-    flow = further_flow(flow, hidden) if is_further else main_flow(flow, is_total_hidden=is_total_hidden)
+    if is_further:
+        flow = further_flow(flow, hidden)
+    elif is_total_hidden:
+        flow = flow.model_copy(update={"offered": None, "outside_subset": None})
     by_site = tuple(site_table(report, arms, result, names, site_sizes))
 
     # These columns are not shown, but they still decide which estimates are hidden.

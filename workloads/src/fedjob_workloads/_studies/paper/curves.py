@@ -25,9 +25,8 @@ def group_curves(result: StudyResult, arms: ArmTable, names: Names, min_count: i
     by = arms.by or ""
     curves = {ALL if curve.group is None else names.level_of(by, curve.group): curve for curve in survival.curves}
     has_groups = any(curve.group is not None for curve in survival.curves)
-    for name in dict.fromkeys(
-        [*(arms.rows.groups if has_groups else ()), *curves]
-    ):  # an empty arm looks like a small one
+    groups = arms.rows.groups if has_groups else ()
+    for name in dict.fromkeys([*groups, *curves]):  # an empty arm looks like a small one
         curve = curves.get(name)
         if curve is None or true_sizes.get(curve.group, result.flow.analysed) < min_count:
             yield GroupSurvival(group=name)

@@ -38,11 +38,6 @@ def hides_total(result: StudyResult, min_count: int) -> bool:
     return any(is_small(outside - rows, min_count) for each in further for rows in (each.eligible, each.analysed))
 
 
-def main_flow(flow: RowFlow, *, is_total_hidden: bool) -> RowFlow:
-    """Return the flow of the main model."""
-    return flow.model_copy(update={"offered": None, "outside_subset": None}) if is_total_hidden else flow
-
-
 def further_flow(flow: RowFlow, hidden: frozenset[Counts]) -> RowFlow:
     """Return the flow of a plan's further model, which has only the counts that `differences` has compared."""
     unknown = ["offered", "outside_subset"]

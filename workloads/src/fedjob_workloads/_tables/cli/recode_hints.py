@@ -13,6 +13,19 @@ from fedjob_workloads._tables.survey.warnings import CHECK_UNIT, CONFIRM, RECODE
 
 _SUBJECT: Final = re.compile(r"""(?:(?P<sites>[^:'"]+): )?.*?(?:column|label) (['"])(?P<column>.+?)\2""")
 """Finds the sites, if any, and the column in a warning such as ``north, south: column 'crp' …``."""
+_HINTS: Final = {
+    CHECK_UNIT: ("with your factor for FACTOR", "factor: FACTOR", "SITE:"),
+    "such as 9, 999": ("if the code is 999", "missing: [999]", ""),
+    "such as 1900-01-01": ("with that date as the file writes it", 'missing: ["1900-01-01"]', ""),
+    "verbatim: true": ("for different codes", "verbatim: true", ""),
+    "label away": ("to keep it", "checked: true", ""),
+    "under missing": ("with that value for VALUE", "missing: [VALUE]", "SITE:"),
+    RECODE: ("with your values for OLD and NEW", "values: {OLD: NEW}", "SITE:"),
+}
+"""By some words of a finding: the advice, the rule, and its prefix if the finding names no sites. The first counts.
+
+A finding has neither the suspicious value nor the right unit, so the rules have placeholders.
+"""
 _REPEAT: Final = (
     "note: after each correction, compare the tables again by repeating this command with --force; "
     "one mistake, such as a code of 999, can hide another, such as a wrong unit"
@@ -32,36 +45,7 @@ def _hint(line: str, known_sites: Collection[str]) -> str:
     is_about_values = kind == "warning" or (kind == "error" and ("under valid" in text or CONFIRM in text))
     if not is_about_values or RECODE not in text or not (subject := _SUBJECT.match(text)):
         return ""
-    # A warning has neither the suspicious value nor the right unit, so the rules have placeholders. If it names no
-    # sites, the default prefix asks for one, or is empty if the rule suits all.
-    if CHECK_UNIT in text:
-        advice = "with your factor for FACTOR"
-        rule = "factor: FACTOR"
-        default_prefix = "SITE:"
-    elif "such as 9, 999" in text:
-        advice = "if the code is 999"
-        rule = "missing: [999]"
-        default_prefix = ""
-    elif "such as 1900-01-01" in text:
-        advice = "with that date as the file writes it"
-        rule = 'missing: ["1900-01-01"]'
-        default_prefix = ""
-    elif "verbatim" in text:
-        advice = "for different codes"
-        rule = "verbatim: true"
-        default_prefix = ""
-    elif "label away" in text:
-        advice = "to keep it"
-        rule = "checked: true"
-        default_prefix = ""
-    elif "under missing" in text:
-        advice = "with that value for VALUE"
-        rule = "missing: [VALUE]"
-        default_prefix = "SITE:"
-    else:
-        advice = "with your values for OLD and NEW"
-        rule = "values: {OLD: NEW}"
-        default_prefix = "SITE:"
+    advice, rule, default_prefix = next(hint for words, hint in _HINTS.items() if words in text)
     sites = (subject["sites"] or "").split(", ")
     prefixes = [f"{site}:" for site in sites] if all(site in known_sites for site in sites) else [default_prefix]
     options = (shlex.quote(f"{prefix}{subject['column']}={{{rule}}}") for prefix in prefixes)

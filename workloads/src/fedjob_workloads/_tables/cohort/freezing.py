@@ -5,12 +5,8 @@ Of the offered rows, those in the project's ``subset`` are *eligible*. Those of 
 do not depend on the order of the source.
 """
 
-import json
-import sqlite3
 from collections.abc import Iterable
-from contextlib import closing
 from dataclasses import replace
-from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
@@ -30,7 +26,6 @@ from fedjob_workloads._tables.cohort.orders import FreezeOrder
 from fedjob_workloads._tables.cohort.source import SourceTable
 from fedjob_workloads._tables.reading.frozen import Cohort
 from fedjob_workloads._tables.reading.table import Table, gaps
-from fedjob_workloads._tables.strict import studies
 from fedjob_workloads._tables.strict.history import RowHistory
 from fedjob_workloads._tables.strict.row_sets import _mixed, recognising_columns
 from fedjob_workloads._tables.strict.whole_file import WholeFile
@@ -94,7 +89,7 @@ def candidate_of(
 
     whole = source.whole
     key_in_job = dict(zip(whole.keys_in_file, whole.keys, strict=True))
-    column_lists = [*recognising_columns(whole, source.offer), *_lists_in_history(order.state_dir)]
+    column_lists = [*recognising_columns(whole, source.offer), *history.recognising_lists()]
     cohort = Cohort(
         state=CohortState(version=1, definition=definition, rules=order.rules, flow=flow, missing=shares),
         project=project,
@@ -143,18 +138,3 @@ def _gaps(table: Table, key: str) -> Array:
     if column.kind in UNUSABLE:  # such as the id of a cluster, of which only codes are read
         return np.asarray(table.groups[key] < 0)
     return gaps(column)
-
-
-def _lists_in_history(state_dir: Path) -> list[list[str]]:
-    """Return the lists of columns by which the site recognises the rows of its earlier jobs."""
-    file = state_dir / studies.FILE
-    if not file.exists():
-        return []
-    try:
-        with closing(sqlite3.connect(file, timeout=studies.LOCK_SECONDS)) as database:
-            ((version,),) = database.execute("PRAGMA user_version")
-            if not version:  # no job has been stored
-                return []
-            return [json.loads(columns) for (columns,) in database.execute("SELECT DISTINCT columns FROM files")]
-    except sqlite3.Error as error:
-        raise DataError(f"{file} cannot be read: {error}; check its permissions, or restore it") from None

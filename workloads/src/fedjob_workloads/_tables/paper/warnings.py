@@ -50,9 +50,8 @@ def _total_warnings(results: JobResults) -> Iterator[str]:
     surveyed_rows = sum(site.summary.rows for site in survey.sites)
     trained_rows = sum(results.trained_examples.values())
     has_trained = results.final.round > 0
-    if (
-        has_trained and surveyed_rows != trained_rows and not results.hides_rows
-    ):  # such a job has all its sites in every sum
+    # A job that hides its rows has all its sites in every sum.
+    if has_trained and surveyed_rows != trained_rows and not results.hides_rows:
         yield f"Table 1 describes {surveyed_rows} {results.unit}, but the sites that trained have {trained_rows}"
     were_compared = Comparison.purpose in (survey.checks or ())
     if not results.has_examples and not were_compared and may_compare(survey.sites[0].summary):

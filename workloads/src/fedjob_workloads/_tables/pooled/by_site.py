@@ -98,12 +98,12 @@ def judge_by_site(ledger: Ledger, submission: Submission, rows: CohortRows, term
     flags = yield from add_up(_objections(ledger, submission, rows, terms))
     for position, fit in enumerate(submission.fits):
         if flags["objects", position]:
-            cause = refusals.LOCAL_RULES
-            if not terms.is_exception:
-                # After a pooled count, that has named the term.
-                figure = (
-                    None if submission.is_pooled else (yield from _small(ledger, submission, position, rows, terms))
-                )
+            if terms.is_exception:
+                cause = refusals.LOCAL_RULES
+            elif submission.is_pooled:  # the pooled count has named the term
+                cause = refusals.by_site(fit.by_site_advice)
+            else:
+                figure = yield from _small(ledger, submission, position, rows, terms)
                 cause = refusals.by_site(fit.by_site_advice, figure)
             raise RuleError(refusals.in_model(fit.name, cause))
 

@@ -56,18 +56,19 @@ def local_trial(folder: AgentFolder, policy: SitePolicy, project: Project) -> It
         if cohort.flow.few_gaps:
             yield f"Rows left out since few patients lack the same values: {cohort.flow.few_gaps}"
         tried = ProjectMandate(document=project, researcher="steward", folder=copy, cohort=cohort.version, trial="own")
-        for entry in project.analyses:
-            yield f"{literal(entry.name)}: {_verdict(folder, policy, tried, project.analysis_of(entry), entry.name)}"
+        for position, entry in enumerate(project.analyses):
+            verdict = _verdict(folder, policy, tried, project.analysis_of(entry), f"trial-{position}")
+            yield f"{literal(entry.name)}: {verdict}"
     yield "This trial has sent nothing, and has not changed the project."
     if len(project.sites) >= MIN_PARTIES:
         yield _POOLED
 
 
-def _verdict(folder: AgentFolder, policy: SitePolicy, project: ProjectMandate, analysis: Analysis, name: str) -> str:
+def _verdict(folder: AgentFolder, policy: SitePolicy, project: ProjectMandate, analysis: Analysis, uid: str) -> str:
     if analysis.study is None:
         return "not tried, since it has no formula"
     document = project.document
-    scope = _scope(document, analysis, f"trial-{[entry.name for entry in document.analyses].index(name)}")
+    scope = _scope(document, analysis, uid)
     columns = tuple(map(name_key, document.columns))
     mandate = Mandate(
         site=folder.site, analysis=scope, folder=project.folder, rule=None, columns=columns, project=project
@@ -96,7 +97,7 @@ def _screened(screening: SiteScreening, sites: int) -> str:
         transcript = Transcript(terms=transcript.terms, totals=totals)
     if step.refusal is None:
         return "passes"
-    objections = "".join(f" Your own rules object: {literal(text)}" for text in screening.own_objections[-1:])
+    objections = "".join(f" Your own rules object: {literal(text)}" for text in screening.own_rules.objections[-1:])
     return f"would be refused: {literal(step.refusal)}.{objections}"
 
 

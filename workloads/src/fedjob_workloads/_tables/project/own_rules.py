@@ -90,7 +90,7 @@ class OwnRules:
 
     @property
     def objections(self) -> list[str]:
-        """The refusals of the policy's rules so far."""
+        """The refusals of the policy's rules so far. Only the site's people may read them."""
         return [str(outcome) for outcome in self._opened.values() if isinstance(outcome, ClientError)]
 
     def allow(self, clearance: Clearance, model: str, further_models: Sequence[str]) -> bool:

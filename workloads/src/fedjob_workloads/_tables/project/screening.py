@@ -67,13 +67,8 @@ class SiteScreening:
         self._history = ProjectHistory(mandate.project.folder)
         if mandate.project.trial:
             self._history = self._history.copy_for(mandate.project.trial)
-        self._own_rules = OwnRules(mandate.project, state_dir, loaded)
+        self.own_rules = OwnRules(mandate.project, state_dir, loaded)
         self._replay: Replay | None = None
-
-    @property
-    def own_objections(self) -> list[str]:
-        """Why the site's own rules have objected so far. Only its people may read that."""
-        return self._own_rules.objections
 
     def next_step(self, transcript: Transcript) -> ScreeningStep:
         """Return the site's terms for an empty transcript, and otherwise what follows from the totals."""
@@ -124,7 +119,7 @@ class SiteScreening:
         """Take the project's turn, unless this job has had it."""
         if self._record is not None:
             return ScreeningStep(terms=self._record.own_terms)
-        source = self._own_rules.table.table_source
+        source = self.own_rules.table.table_source
         assert source.offer is not None
         self._rows  # noqa: B018 - a fault of the cohort is this site's own, and not one of the analysis
         try:
@@ -179,7 +174,7 @@ class SiteScreening:
 
     def _compared(self, terms: ScreeningTerms, last_epoch: int | None) -> OtherJobs:
         clearance = self._clearance(terms, last_epoch, is_pooled=True)
-        found = self._own_rules.compare(clearance, self._analysis.further_models)
+        found = self.own_rules.compare(clearance, self._analysis.further_models)
         return OtherJobs(is_exposed=found.is_exposed or self._base(terms).is_exposed, objection=found.objection)
 
     def _other_jobs(self, last_epoch: int | None) -> OtherJobs:
@@ -188,7 +183,7 @@ class SiteScreening:
     def _conditions(self, terms: ScreeningTerms, last_epoch: int | None) -> Terms:
         def local_ok(is_pooled: bool, model: str) -> bool:  # noqa: FBT001 - a callable has no keywords
             clearance = self._clearance(terms, last_epoch, is_pooled=is_pooled)
-            return self._own_rules.allow(clearance, model, self._analysis.further_models)
+            return self.own_rules.allow(clearance, model, self._analysis.further_models)
 
         return Terms(
             min_cell=terms.min_cell,
@@ -246,7 +241,7 @@ class SiteScreening:
             # An analysis by site may still describe further columns by the pooled rule.
             needs_cover = verdict.is_pooled or bool(verdict.ledger.pooled)
             gives_cover = needs_cover and not entry.is_exposed
-            self._own_rules.open(clearance, gives_cover=gives_cover)
+            self.own_rules.open(clearance, gives_cover=gives_cover)
             self._change(acceptance=acceptance, gives_cover=gives_cover)
         elif record.acceptance != acceptance:
             raise RefusedError("project: the hub has sent other totals before; run the analysis again")
@@ -254,7 +249,7 @@ class SiteScreening:
 
     def _open(self, acceptance: ScreeningStep) -> None:
         assert acceptance.clearance is not None
-        self._own_rules.open(acceptance.clearance, gives_cover=self._begun.gives_cover)
+        self.own_rules.open(acceptance.clearance, gives_cover=self._begun.gives_cover)
 
     @cached_property
     def _cohort(self) -> Cohort:
@@ -283,7 +278,7 @@ class SiteScreening:
         return EarlierAnalysis(self._analysis_of(rows), rows)
 
     def _analysis_of(self, rows: CohortRows) -> Analysis:
-        table = self._own_rules.table
+        table = self.own_rules.table
         return table.workload_part.project_analysis(table.config, self._project.document, rows)
 
     @cached_property

@@ -132,7 +132,8 @@ class ExampleTable(SiteTable):
         self.design = self._build_design()
         if not self._is_member:  # a member checks later, since the error could confirm a guess at a rare class
             cache.once("checked", lambda: self.check_classes(*self._whole))
-        self.train, self.test = cache.once("limited", self._limited)
+        self.train = cache.once("train", lambda: at_most(self.train, config.max_train_samples))
+        self.test = cache.once("test", lambda: at_most(self.test, config.max_test_samples))
         if scheme is not None:
             train_parts, test_parts = cache.once("parts", lambda: partition_rows(self.train, self.test, scheme))
             self._keep_part(train_parts, test_parts, scheme)
@@ -230,8 +231,10 @@ class ExampleTable(SiteTable):
             if _has_both_sides(test):
                 _, test = _stated_split(test, needs_held_out=True)
         is_split = train is not test
-        if is_split and whole.listing.has_patients:
-            _refuse_parted_patients(train, test)
+        if is_split and whole.listing.has_patients and test.shares_group_with(train):
+            problem = "a patient has both training and held-out examples, which makes metrics too good; "
+            problem += "move them to one side, or remove data.parameters.group and groupPattern"
+            raise ColumnError(f"{test.table.source}: {problem}", problem)
         unreadable = sum(int(np.count_nonzero(~rows.listing.is_usable)) for rows in listed)
         left_out = sum(rows.table.rows - len(rows.numbers) for rows in listed)
         without_label = left_out - unreadable
@@ -315,9 +318,6 @@ class ExampleTable(SiteTable):
             raise ColumnError(f"{train.table.source}: {problem}", problem)
         return train, test, unreadable
 
-    def _limited(self) -> tuple[ExampleRows, ExampleRows]:
-        return at_most(self.train, self.config.max_train_samples), at_most(self.test, self.config.max_test_samples)
-
     def _split_examples(self, whole: ExampleRows) -> tuple[ExampleRows, ExampleRows]:
         """Return the training and held-out examples: as the data state them, or else by drawing whole groups."""
         if whole.listing.is_held_out is not None:
@@ -380,10 +380,3 @@ def _for_survey(listing: Listing, user: str | None, *, is_member: bool) -> Table
     counts_patients = is_member and listing.has_patients and has_repeats(listing.groups)
     patients = listing.groups if counts_patients else None
     return replace(listing.table, columns={}, has_header=True, identifiers=identifiers, patients=patients)
-
-
-def _refuse_parted_patients(train: ExampleRows, test: ExampleRows) -> None:
-    if test.shares_group_with(train):
-        problem = "a patient has both training and held-out examples, which makes metrics too good; move them to one "
-        problem += "side, or remove data.parameters.group and groupPattern"
-        raise ColumnError(f"{test.table.source}: {problem}", problem)

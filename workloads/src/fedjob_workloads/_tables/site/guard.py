@@ -262,9 +262,5 @@ def _encoded_columns(dataset: Dataset, preparation: Preparation) -> Iterator[Enc
             values = values.astype(int)
         yield feature.key, values, train.patients
         start += width
-    is_survival_model = preparation.design.time is not None
-    if not is_survival_model:
-        yield preparation.design.label, train.y, train.patients
-    else:
-        has_event = train.y > 0  # the label of a censored row is negative
-        yield preparation.design.label, has_event, train.patients
+    outcome = train.y if preparation.design.time is None else train.y > 0  # the label of a censored row is negative
+    yield preparation.design.label, outcome, train.patients

@@ -15,7 +15,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_protocol._numerics.patients import has_repeats, patients_by_code, patients_of, usual_value
 from fedjob_protocol._tables.summary import MAX_PATIENT_ROWS, MIN_CELL
 from fedjob_workloads._tables.site.cells import cells_of, is_binary
-from fedjob_workloads._tables.site.data_use import DataUse, Grouping, Variable
+from fedjob_workloads._tables.site.data_use import Grouping, Variable
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.site.small_groups import withheld_columns
@@ -50,18 +50,14 @@ def _reported_groupings(site: SiteTable, train: Rows, test: Rows, limits: Disclo
     """Yield all ways in which a report divides rows."""
     withheld = withheld_columns(site, limits.min_cell)
     for data_use, rows in site.data_use.by_model(train):
-        yield from _groupings_of_model(data_use, rows, test, withheld)
-
-
-def _groupings_of_model(data_use: DataUse, train: Rows, test: Rows, withheld: set[str]) -> Iterator[Grouping]:
-    yield from data_use.reported_counts(train, test)
-    patients = train.patients
-    arms = data_use.reported_arms()  # such as treated and control, if the report describes them apart
-    for variable in data_use.reported_variables(train, withheld):
-        for cells in _cells_of_variable(variable, patients):
-            yield Grouping(cells, patients)
-            if arms is not None:
-                yield Grouping(cells_of([arms, cells]), patients)
+        yield from data_use.reported_counts(rows, test)
+        patients = rows.patients
+        arms = data_use.reported_arms()  # such as treated and control, if the report describes them apart
+        for variable in data_use.reported_variables(rows, withheld):
+            for cells in _cells_of_variable(variable, patients):
+                yield Grouping(cells, patients)
+                if arms is not None:
+                    yield Grouping(cells_of([arms, cells]), patients)
 
 
 def _cells_of_variable(variable: Variable, patients: Array | None) -> Iterator[Array]:

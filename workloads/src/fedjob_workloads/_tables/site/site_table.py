@@ -140,11 +140,8 @@ class SiteTable:
         train = self.train.complete(required)
         test = self.test.complete(required)
         if not len(train.numbers):
-
-            def missing_count(key: str) -> int:
-                return int(gaps(train.table.columns[key]).sum())
-
-            emptiest = max(required, key=missing_count, default=self.design.label)
+            missing = {key: int(gaps(train.table.columns[key]).sum()) for key in required}
+            emptiest = max(missing, key=missing.__getitem__, default=self.design.label)
             problem = f"has no complete row to train on; most missing values are in column {emptiest!r}"
             if required:
                 problem += "; list it in data.parameters.ignore, or use missing: Fill"

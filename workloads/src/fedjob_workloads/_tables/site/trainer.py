@@ -385,21 +385,16 @@ class _Snapshot:  # noqa: PLW1641 - it is only compared
 
     @override
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, _Snapshot) and _are_equal(self.rows, other.rows)
-
-
-def _are_equal(first: Rows, second: Rows) -> bool:
-    if first is second:
-        return True
-    if not np.array_equal(first.numbers, second.numbers):
-        return False
-    if first.table.columns.keys() != second.table.columns.keys():
-        return False
-    for key, column in first.table.columns.items():
-        other = second.table.columns[key]
-        if column.levels != other.levels or not np.array_equal(column.values, other.values, equal_nan=True):
+        if not isinstance(other, _Snapshot):
             return False
-    return True
+        first = self.rows.table.columns
+        second = other.rows.table.columns
+        if not np.array_equal(self.rows.numbers, other.rows.numbers) or first.keys() != second.keys():
+            return False
+        return first is second or all(
+            column.levels == second[key].levels and np.array_equal(column.values, second[key].values, equal_nan=True)
+            for key, column in first.items()
+        )
 
 
 def _repeats_few_rows(table: Table, few: int) -> bool:

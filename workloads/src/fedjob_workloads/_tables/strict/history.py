@@ -216,6 +216,13 @@ class RowHistory:
         with self._transaction() as database:
             return _gaps_of(_earlier_uses(database, with_jobs=True), self._present(database, file), rows, columns)
 
+    def recognising_lists(self) -> list[list[str]]:
+        """Return the lists of columns by which the site recognises the rows of its earlier jobs."""
+        if not (self.folder / FILE).exists():
+            return []
+        with self._transaction() as database:
+            return [json.loads(columns) for (columns,) in database.execute("SELECT DISTINCT columns FROM files")]
+
     def _enter(self, database: sqlite3.Connection, file: WholeFile, study: OwnStudy) -> None:
         """Judge a study by the ledger of its data set. One that the policy exempts is entered all the same."""
         content = np.sort(_hasher(database, file)(sorted(file.cells)))

@@ -18,7 +18,6 @@ from fedjob_workloads._tables.pooled.ledger import Column, Part
 
 Grouping: TypeAlias = tuple[Column, ...]
 CONDITIONS: Final = functions.CONDITIONS
-WITH_LEVELS: Final = functions.WITH_LEVELS
 
 parsed: Final = lru_cache(maxsize=4096)(parse)
 
