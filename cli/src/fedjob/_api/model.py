@@ -59,7 +59,9 @@ class Model(Mapping[str, NDArray[Any]]):
         committed_digest = next((record.digest for record in self._records if record.round == self.round), None)
         self._data, _, self._header = read_model(source, self._job, self.round, committed_digest)
         self.digest = committed_digest or sha256_of(self._data)
+        self._description = self._records[0].description if self._records else None  # round 0 describes the model
         self._own: OwnModel | None = None
+        self._copies: dict[str, NDArray[Any]] = {}  # the writable arrays that were asked for
 
     def _become_own(self, source: Source, client: str | int, state_dir: Path | None, *, is_alone: bool) -> None:
         """Turn the job's model into that of a client after the same round."""
@@ -85,19 +87,13 @@ class Model(Mapping[str, NDArray[Any]]):
     def _arrays_for(self, kind: str) -> Mapping[str, NDArray[Any]]:
         """Return the tensors for a format: as committed for safetensors, otherwise in the trainer's own types."""
         arrays: Mapping[str, NDArray[Any]] = decode(self._data)[0]
-        description = self._records[0].description if self._records else None  # round 0 describes the model
-        if kind == "safetensors" or not description:
+        if kind == "safetensors" or not self._description:
             return arrays
-        return restored(arrays, description, with_constants=kind == "pt")
+        return restored(arrays, self._description, with_constants=kind == "pt")
 
     @cached_property
     def _views(self) -> Mapping[str, NDArray[Any]]:
         return self._arrays_for("npz")
-
-    @cached_property
-    def _copies(self) -> dict[str, NDArray[Any]]:
-        """The writable arrays that were asked for."""
-        return {}
 
     def _card(self, arrays: Mapping[str, Any]) -> dict[str, Any]:
         job = self._job
@@ -136,11 +132,10 @@ class Model(Mapping[str, NDArray[Any]]):
         path = self._file_location(file or f"{self._name}{suffix}")
 
         arrays = self._arrays_for(kind)
-        description = self._records[0].description if self._records else None
         # A LoRA adapter that is saved under the file name that PEFT looks for also gets PEFT's configuration.
         adapter = None
-        if kind == "safetensors" and description and is_adapter_file(path, description):
-            adapter = description
+        if kind == "safetensors" and self._description and is_adapter_file(path, self._description):
+            adapter = self._description
             content = adapter_bytes(self._data, arrays, adapter)
         refusal = UsageError(f"{path} exists; use {option('--force', 'True')} to replace it, or another file")
         with written(path, if_exists=None if force else refusal) as model:
@@ -179,7 +174,7 @@ class Model(Mapping[str, NDArray[Any]]):
             path,
             force=force,
             is_own=self._own is not None,
-            description=self._records[0].description if self._records else None,
+            description=self._description,
             base=os.fspath(base) if base else None,
         )
         return str(path)

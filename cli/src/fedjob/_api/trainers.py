@@ -30,19 +30,11 @@ def locate_strategy(section: object, code: Code) -> tuple[object, Code]:
     if not inspect.isclass(strategy):
         return section, code
     reference, code = locate(strategy, code, prefix="algorithm")
-    name = _built_in_name(reference) or reference
+    # A built-in strategy goes by its short name, such as FedAdam.
+    name = next((short for short in STRATEGIES if BUILT_IN[short][1] == reference), reference)
     if isinstance(section, Mapping):
         return {**section, "name": name}, code
     return name, code
-
-
-def _built_in_name(reference: str) -> str | None:
-    """Return the short name, such as ``FedAdam``, if ``module:Class`` is a built-in strategy."""
-    for name in STRATEGIES:
-        _, built_in_reference = BUILT_IN[name]
-        if built_in_reference == reference:
-            return name
-    return None
 
 
 def locate(trainer: object, code: Code, prefix: str = "trainer") -> tuple[str, Code]:

@@ -56,11 +56,8 @@ def _later_run(folder: Path) -> Path | None:
 
     A corrected job runs in ``study-2``, so a user who repeats ``fedjob report runs/study`` gets the old results.
     """
-    files = [RunFolder(path).job_file for path in folder.parent.glob("*-[0-9]*") if _is_rerun(path, folder)]
+    rerun = re.compile(rf"{re.escape(folder.name)}-[0-9]+")
+    files = [RunFolder(path).job_file for path in folder.parent.glob("*-[0-9]*") if rerun.fullmatch(path.name)]
     job_file = RunFolder(folder).job_file
     newest = max([job_file, *filter(Path.is_file, files)], key=lambda file: file.stat().st_mtime)
     return None if newest == job_file else folder.with_name(newest.parent.name)
-
-
-def _is_rerun(path: Path, folder: Path) -> bool:
-    return re.fullmatch(rf"{re.escape(folder.name)}-[0-9]+", path.name) is not None

@@ -153,10 +153,7 @@ def _command(options: RunOptions, *arguments: str) -> str:
         words += ["--mlflow", options.mlflow]
     if options.substitute:
         words.append("--replace-aggregation")
-    for pattern in options.include:
-        words += ["--include", pattern]
-    for setting in options.run_config:
-        words += ["--run-config", setting]
-    for change in options.overrides:
-        words += ["--set", change]
+    repeated = {"--include": options.include, "--run-config": options.run_config, "--set": options.overrides}
+    for option, values in repeated.items():
+        words += [word for value in values for word in (option, value)]
     return shlex.join([*words, *arguments])

@@ -3,7 +3,7 @@
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, closing, contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -20,51 +20,6 @@ QUIET_SECONDS: Final = 2.0
 
 _spinner_lock: Final = threading.Lock()
 """Held by the task that is shown. The terminal has one line for spinners, so other tasks show none meanwhile."""
-
-
-@contextmanager
-def waiting(task: str) -> Iterator[OnBytes]:
-    """Show a task and its time on the terminal while the block runs, if that takes long.
-
-    Yields a function that a download calls with its progress.
-    """
-    if not sys.stderr.isatty():
-        yield lambda _received, _expected: None
-        return
-    from rich.console import Console
-    from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
-
-    console = Console(stderr=True)
-    bar = Progress(
-        SpinnerColumn(),
-        TextColumn("{task.description}{task.fields[size]}", markup=False),
-        TimeElapsedColumn(),
-        console=console,
-        transient=True,
-    )
-    row = bar.add_task(task, total=None, size="")
-    has_ended = threading.Event()
-
-    def show() -> None:
-        is_slow = not has_ended.wait(QUIET_SECONDS)
-        if is_slow and _spinner_lock.acquire(blocking=False):
-            with bar:
-                has_ended.wait()
-            _spinner_lock.release()
-
-    def on_bytes(received: int, expected: int | None) -> None:
-        total = f" of {expected // 2**20}" if expected else ""
-        bar.update(row, size=f": {received // 2**20}{total} MB")
-
-    thread = threading.Thread(target=show, daemon=True)
-    if console.is_terminal:
-        thread.start()
-    try:
-        yield on_bytes
-    finally:
-        has_ended.set()
-        if thread.is_alive():
-            thread.join()
 
 
 class Terminal(Observer):
@@ -85,8 +40,49 @@ class Terminal(Observer):
         say(text, stream=sys.stderr)
 
     @override
-    def waiting(self, task: str, /) -> AbstractContextManager[OnBytes]:
-        return waiting(task)
+    @contextmanager
+    def waiting(self, task: str, /) -> Iterator[OnBytes]:
+        """Show a task and its time on the terminal while the block runs, if that takes long.
+
+        Yields a function that a download calls with its progress.
+        """
+        if not sys.stderr.isatty():
+            yield lambda _received, _expected: None
+            return
+        from rich.console import Console
+        from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
+
+        console = Console(stderr=True)
+        bar = Progress(
+            SpinnerColumn(),
+            TextColumn("{task.description}{task.fields[size]}", markup=False),
+            TimeElapsedColumn(),
+            console=console,
+            transient=True,
+        )
+        row = bar.add_task(task, total=None, size="")
+        has_ended = threading.Event()
+
+        def show() -> None:
+            is_slow = not has_ended.wait(QUIET_SECONDS)
+            if is_slow and _spinner_lock.acquire(blocking=False):
+                with bar:
+                    has_ended.wait()
+                _spinner_lock.release()
+
+        def on_bytes(received: int, expected: int | None) -> None:
+            total = f" of {expected // 2**20}" if expected else ""
+            bar.update(row, size=f": {received // 2**20}{total} MB")
+
+        thread = threading.Thread(target=show, daemon=True)
+        if console.is_terminal:
+            thread.start()
+        try:
+            yield on_bytes
+        finally:
+            has_ended.set()
+            if thread.is_alive():
+                thread.join()
 
     @override
     @contextmanager

@@ -349,15 +349,11 @@ def _rights(cluster: Cluster) -> Finding:
 
 def _storage(cluster: Cluster) -> Finding:
     classes = cluster.items("/apis/storage.k8s.io/v1/storageclasses")
-    defaults = [item["metadata"]["name"] for item in classes if _is_default(item)]
-    if defaults:
-        return Finding(check="storage", found=f"the default StorageClass is {defaults[0]}")
+    for metadata in (item["metadata"] for item in classes):
+        if (metadata.get("annotations") or {}).get(DEFAULT_CLASS) == "true":
+            return Finding(check="storage", found=f"the default StorageClass is {metadata['name']}")
     remedy = "Mark one as default, or set spec.aggregator.storage.storageClassName in each job."
     return Finding(check="storage", found="there is no default StorageClass", remedy=remedy)
-
-
-def _is_default(storage_class: Document) -> bool:
-    return (storage_class["metadata"].get("annotations") or {}).get(DEFAULT_CLASS) == "true"
 
 
 def _gpus(cluster: Cluster) -> Finding:

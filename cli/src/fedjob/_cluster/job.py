@@ -314,10 +314,7 @@ class ClusterJob:
         """Return the leader among the ready aggregators, or any if the leader is not known."""
         leader = job.status.aggregator.leader if job.status.aggregator else None
         aggregators = self.ready_pods(job, PodRole.AGGREGATOR)
-        for pod in aggregators:
-            if leader is None or pod["metadata"]["name"] == leader:
-                return pod
-        return None
+        return next((pod for pod in aggregators if leader in (None, pod["metadata"]["name"])), None)
 
     def ready_pods(self, job: FederatedJob, role: str) -> list[Document]:
         """Return the ready pods of a role, sorted by name."""

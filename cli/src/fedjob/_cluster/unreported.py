@@ -68,9 +68,7 @@ def of_pods(job: FederatedJob, pods: list[Document], now: datetime) -> Iterator[
         if pod.node:
             subject += f", node {pod.node}"
         exit_matters = pod.since >= round_start or (pod.role, pod.index, pod.node) not in ready
-        cause = pod.waiting
-        if not cause and exit_matters:
-            cause = pod.exit
+        cause = pod.waiting or (pod.exit if exit_matters else None)
         scheduler = spec.get("schedulerName", "default-scheduler")
         is_unscheduled = pod.phase is PodPhase.STARTING and not spec.get("nodeName") and not pod.waiting
         # Another scheduler may not be installed. The default one is left out: it is also silent while a volume is made.

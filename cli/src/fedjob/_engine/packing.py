@@ -144,11 +144,7 @@ def _for_secure_sums(
     options = [_divided(sizes, count) for sizes in choices for count in counts]
     options = [packing for packing in options if len(party_sizes(with_packing(spec, packing))) <= MAX_PARTIES]
     options.append(unpacked)  # it may have any number of processes if few take part in a round
-    possible = []
-    for packing in options:
-        _, most_parties = largest_sum(with_packing(spec, packing))
-        if most_parties <= MAX_PARTIES:
-            possible.append(packing)
+    possible = [packing for packing in options if largest_sum(with_packing(spec, packing))[1] <= MAX_PARTIES]
     if not possible:
         all_groups = max(choices, key=len)
         return _divided(all_groups, hosts=1)
@@ -180,11 +176,8 @@ def risk_of_few_parties(spec: FederatedJobSpec) -> float:
 def _divided(sizes: Mapping[str, int], hosts: int) -> dict[str, int]:
     """Share hosts among groups by their sizes, and return the clients of each host, if there are several."""
     total = sum(sizes.values())
-    packing = {}
-    for name, size in sizes.items():
-        if size:
-            group_hosts = max(round(hosts * size / total), 1)
-            packing[name] = math.ceil(size / group_hosts)
+    shares = {name: max(round(hosts * size / total), 1) for name, size in sizes.items() if size}
+    packing = {name: math.ceil(sizes[name] / share) for name, share in shares.items()}
     return {name: clients for name, clients in packing.items() if clients > 1}
 
 

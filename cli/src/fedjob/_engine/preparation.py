@@ -142,11 +142,7 @@ def _as_in_folder(job: FederatedJob, folder: RunFolder) -> FederatedJob:
 def _changes_packing(wanted: FederatedJob, job: FederatedJob) -> bool:
     """Return whether the manifest states another ``clientsPerPod`` than the stored job runs with."""
     stored = packing_of(job.spec)
-    for name, stated in packing_of(wanted.spec).items():
-        so_far = stored.get(name) or 1
-        if stated and stated != so_far:
-            return True
-    return False
+    return any(stated != (stored.get(name) or 1) for name, stated in packing_of(wanted.spec).items() if stated)
 
 
 def resumed(wanted: FederatedJob, folder: RunFolder, *, retries: bool = True) -> FederatedJob:

@@ -231,9 +231,7 @@ class SessionServer:
     def _create_session(self, wanted: TrainingRequest, *, clients: int) -> None:
         number = len(self._history) + 1
         last = self._last_model(self._history)
-        model: Path | None = None
-        if last is not None and not wanted.new_model:
-            _, model = last
+        model = None if last is None or wanted.new_model else last[1]
         check_budget(self._template, stored_sessions(self._folder))
         places = max(clients, num_clients(self._template.spec))
         job = session_job(self._template, wanted, places=places, model=model)

@@ -102,9 +102,7 @@ def check_index(job: FederatedJob, index: int) -> None:
 
 def _short_training(job: FederatedJob, index: int) -> TrainingConfig:
     config = training_config(job, round_number=1, index=index)
-    steps = config.local_steps
-    if steps:
-        steps = min(steps, 2)
+    steps = config.local_steps and min(config.local_steps, 2)
     return config.model_copy(update={"epochs": 1, "local_steps": steps})
 
 

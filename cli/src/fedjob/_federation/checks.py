@@ -135,10 +135,8 @@ class CatalogueComparison:
         federation_size = len(sites_of(spec)) + len(self._left_out)
         can_hide = federation_size >= MIN_PARTIES  # with fewer sites, secure aggregation hides nothing
         for site, offer in self.offers.items():
-            for refusal in refusals(self.config, offer, sent, can_hide=can_hide):
-                yield site, refusal
-            for refusal in sum_refusals(spec, self.config, offer):
-                yield site, refusal
+            found = (*refusals(self.config, offer, sent, can_hide=can_hide), *sum_refusals(spec, self.config, offer))
+            yield from ((site, refusal) for refusal in found)
         if is_secure(spec):
             yield from self._differing_allowances()
 

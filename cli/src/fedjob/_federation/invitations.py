@@ -51,9 +51,7 @@ def write_invitations(hub: Hub, sites: Sequence[str], folder: Path) -> Iterator[
     files = _checked_files(folder, sites, view.id, Invitation)
     hub.transport.add_members(sites)
     for site, file in files.items():
-        invitation = hub.invite(site)
-        _write(file, invitation)
-        yield InvitationFile(name=site, file=file, expires_at=invitation.expires_at, note=_side_effect(view, site))
+        yield _written(file, site, hub.invite(site), note=_side_effect(view, site))
 
 
 def write_current_invitations(hub: Hub, folder: Path) -> Iterator[InvitationFile]:
@@ -63,9 +61,7 @@ def write_current_invitations(hub: Hub, folder: Path) -> Iterator[InvitationFile
     if not awaited:
         raise UsageError(f"{view.name} lists no site that has yet to join; name the sites to invite")
     for site, file in _checked_files(folder, awaited, view.id, Invitation).items():
-        invitation = hub.current_invitation(site)
-        _write(file, invitation)
-        yield InvitationFile(name=site, file=file, expires_at=invitation.expires_at, note=None)
+        yield _written(file, site, hub.current_invitation(site), note=None)
 
 
 def write_researcher_invitations(hub: Hub, researchers: Sequence[str], folder: Path) -> Iterator[InvitationFile]:
@@ -74,16 +70,14 @@ def write_researcher_invitations(hub: Hub, researchers: Sequence[str], folder: P
         check_name(name, "researcher")
     for name, file in _checked_files(folder, researchers, hub.view().id, ResearcherInvitation).items():
         invitation = hub.invite_researcher(name)
-        _write(file, invitation)
-        note = None
-        if invitation.key:
-            note = f"a login on another machine replaces the key of {name}; then propose their projects again"
-        yield InvitationFile(name=name, file=file, expires_at=invitation.expires_at, note=note)
+        note = f"a login on another machine replaces the key of {name}; then propose their projects again"
+        yield _written(file, name, invitation, note=note if invitation.key else None)
 
 
-def _write(file: Path, invitation: Invitation | ResearcherInvitation) -> None:
+def _written(file: Path, name: str, invitation: Invitation | ResearcherInvitation, note: str | None) -> InvitationFile:
     with file_errors(file):
         write_durably(file, [invitation.model_dump_json(by_alias=True, indent=1).encode(), b"\n"])
+    return InvitationFile(name=name, file=file, expires_at=invitation.expires_at, note=note)
 
 
 def _side_effect(view: FederationView, site: str) -> str | None:

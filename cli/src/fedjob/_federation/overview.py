@@ -32,11 +32,7 @@ def data_names(offers: Mapping[str, SiteOffer | None]) -> list[str]:
 
 
 def _data_formats(offers: Mapping[str, SiteOffer | None]) -> dict[str, str | None]:
-    formats: dict[str, str | None] = {}
-    for offer in offers.values():
-        if offer:
-            formats.update({name: data.format for name, data in offer.data.items()})
-    return formats
+    return {name: data.format for offer in offers.values() if offer for name, data in offer.data.items()}
 
 
 def site_rows(view: FederationView, catalogue: Catalogue) -> list[dict[str, Any]]:

@@ -6,7 +6,7 @@ if its previous key has signed it. The messages are those of sites, with the res
 
 import secrets
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from fedjob._errors import FedjobError
 from fedjob._federation.credentials import ResearcherCredentials, read_credentials, write_credentials
@@ -21,17 +21,11 @@ MAX_MOVES: Final = 5
 """The most changes of the hub's identity that one greeting follows."""
 
 
-class Greeting(NamedTuple):
-    """A hub that has proved its key."""
+def greet(credentials: ResearcherCredentials) -> tuple[ResearcherCredentials, PublicPort, str]:
+    """Let the hub prove its key; return the credentials with its newest identity, its port, and its challenge.
 
-    credentials: ResearcherCredentials
-    """With the hub's newest identity."""
-    port: PublicPort
-    challenge: str
-
-
-def greet(credentials: ResearcherCredentials) -> Greeting:
-    """Let the hub prove its key. Only a random number is sent, and a new address counts once the hub answers there."""
+    Only a random number is sent, and a new address counts once the hub answers there.
+    """
     for _ in range(MAX_MOVES):
         known = credentials.hub
         port = PublicPort(credentials)
@@ -42,7 +36,7 @@ def greet(credentials: ResearcherCredentials) -> Greeting:
             problem = f"{known.url} does not have the key of the hub of {known.federation}"
             raise FedjobError(f"{problem}; if the hub was set up anew or the invitation is damaged, ask for a new one")
         if hub == known:
-            return Greeting(credentials, port, answer.challenge)
+            return credentials, port, answer.challenge
         credentials = credentials.model_copy(update={"hub": hub})
     raise FedjobError("the hub keeps changing its identity; tell the coordinator")
 

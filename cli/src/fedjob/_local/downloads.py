@@ -26,13 +26,8 @@ def fetch_data(name: str, folder: Path | None = None, *, base: str | None = None
     Returns:
         The folder.
     """
-    options = []
-    if folder is not None:
-        options.append(f"--dir={folder}")
-    if base is not None:
-        options.append(f"--from={base}")
-    if is_quiet:
-        options.append("--quiet=True")
+    values = {"--dir": folder, "--from": base, "--quiet": is_quiet or None}
+    options = [f"{flag}={value}" for flag, value in values.items() if value is not None]
     process = subprocess.run(  # noqa: S603 - our own program
         module_command("fedjob_client._datasets.published", name, *options),
         stdout=subprocess.PIPE,
@@ -51,6 +46,5 @@ def fetch_missing(job: FederatedJob) -> None:
     """Download the data that the job reads, so that its clients find them."""
     sources = (job.spec.data, job.spec.evaluation.data, *(group.data for group in job.spec.client_groups))
     names_without_path = {source.name for source in sources if source and source.name and source.path is None}
-    for name in sorted(names_without_path):
-        if name in PUBLISHED:
-            fetch_data(name, is_quiet=True)
+    for name in sorted(names_without_path.intersection(PUBLISHED)):
+        fetch_data(name, is_quiet=True)

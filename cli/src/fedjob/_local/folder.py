@@ -372,11 +372,8 @@ def choose(name: str, given: Path | None, *, resume: bool, parent: Path = RUNS) 
             raise UsageError(f"{given} {message}")
         return folder
     pattern = re.compile(rf"{re.escape(name)}(?:-([2-9]|[1-9][0-9]+))?")
-    newest = 0
-    for file in parent.glob(f"*/{JOB_FILE}"):
-        if match := pattern.fullmatch(file.parent.name):
-            run_number = int(match[1] or 1)  # the first run has no suffix
-            newest = max(newest, run_number)
+    matches = (pattern.fullmatch(file.parent.name) for file in parent.glob(f"*/{JOB_FILE}"))
+    newest = max((int(match[1] or 1) for match in matches if match), default=0)  # the first run has no suffix
     if resume and not newest:
         message = f"there is no run of {name} in {parent}/ to resume; to start one, omit {flag}"
         raise UsageError(message)

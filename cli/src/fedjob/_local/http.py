@@ -75,9 +75,7 @@ def error_detail(raw: bytes, status: int) -> str:
         value = json.loads(raw)
     except ValueError:
         return f"status {status}: {raw[:200].decode(errors='replace')}"
-    message = None
-    if isinstance(value, dict):
-        message = value.get("detail") or value.get("message")
+    message = (value.get("detail") or value.get("message")) if isinstance(value, dict) else None
     return str(message or f"status {status}")[:2000]
 
 

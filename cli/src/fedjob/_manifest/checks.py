@@ -130,10 +130,8 @@ def _locations(job: FederatedJob) -> dict[str, str]:
     paths = {f"{field}.path": source.path for field, source in data.items()}
     paths["spec.model.initFrom.file"] = spec.model.init_from.file if spec.model.init_from else None
     for field, source in data.items():
-        if not source.parameters:
-            continue
         # Parameters may name the test data. Only their URLs are checked here.
-        for key, value in source.parameters.items():
+        for key, value in (source.parameters or {}).items():
             if key in TEST_PATHS and isinstance(value, str) and is_object_url(value):
                 paths[f"{field}.parameters.{key}"] = value
     return {field: path for field, path in paths.items() if path is not None}

@@ -113,7 +113,7 @@ def description(
         reason = None
         cause = f"nothing runs this job; {max(status.rounds.committed, 0)} rounds are kept"
         remedy = ""
-    elif status.observed_generation is None and _age(job, now) > UNSEEN_AFTER:
+    elif status.observed_generation is None and now - (job.metadata.creation_timestamp or now) > UNSEEN_AFTER:
         cause = "no operator has read this job"
         remedy = "Find out why: `fedjob doctor`."
     elif slow := slow_round(status, now):
@@ -270,11 +270,6 @@ def read_timeline(source: Source, job: FederatedJob) -> list[Moment]:
         except FedjobError as error:
             warn(f"fedjob: {error.message}")
     return timeline(job, failures, source.events(job))
-
-
-def _age(job: FederatedJob, now: datetime) -> timedelta:
-    created = job.metadata.creation_timestamp
-    return timedelta(0) if created is None else now - created
 
 
 def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Iterable[Document]) -> list[Moment]:

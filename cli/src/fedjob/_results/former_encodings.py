@@ -1,8 +1,6 @@
 """Write into the spec of a run of a release up to 0.5 the encodings that were guessed for its tables."""
 
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
 from fedjob._results.models import manifest_folder
 from fedjob_operator._api.accepted_spec import spec_record
@@ -33,7 +31,7 @@ def spec_with_encodings(spec: FederatedJobSpec, home: Path) -> FederatedJobSpec:
     """Return a spec with ``encoding`` for each local file that needs it. Relative paths start at ``home``."""
     data = spec.data
     has_members = any(group.external for group in spec.client_groups)  # they refuse a job that names an encoding
-    if data and not has_members and (encoding := _needed(data, data.parameters, home)):
+    if data and not has_members and (encoding := _needed(data, home)):
         data = data.model_copy(update={"parameters": {**data.parameters, "encoding": encoding}})
 
     def migrated(override: DataOverride | None, group: ClientGroup) -> DataOverride | None:
@@ -43,7 +41,7 @@ def spec_with_encodings(spec: FederatedJobSpec, home: Path) -> FederatedJobSpec:
         replacing = None if is_united else override
         own = with_replaced_parameters(effective_data(spec.data, override), replacing)
         inherited = with_replaced_parameters(effective_data(data, override), replacing)
-        encoding = own.parameters.get("encoding") or _needed(own, own.parameters, home)
+        encoding = own.parameters.get("encoding") or _needed(own, home)
         if encoding == inherited.parameters.get("encoding"):
             return override
         stated = (override.parameters or {}) if is_united else own.parameters
@@ -57,5 +55,5 @@ def spec_with_encodings(spec: FederatedJobSpec, home: Path) -> FederatedJobSpec:
     return spec.model_copy(update={"data": data, "client_groups": groups, "evaluation": evaluation})
 
 
-def _needed(data: DataSpec, parameters: Mapping[str, Any], home: Path) -> str | None:
-    return former_encoding(home, data.path, parameters) if data.name in (CSV, *SURVEYED) else None
+def _needed(data: DataSpec, home: Path) -> str | None:
+    return former_encoding(home, data.path, data.parameters) if data.name in (CSV, *SURVEYED) else None

@@ -151,11 +151,7 @@ def _model_file(source: Source, job: FederatedJob, model: int | Path | Block, sc
     if isinstance(model, int) and isinstance(source, RunFolder):
         return source.checkpoint(job, model).resolve()
     with file_errors(file := scratch / "model.safetensors"):
-        if isinstance(model, int):
-            content, _origin = source.model(job, model)
-        else:
-            content = model
-        file.write_bytes(content)
+        file.write_bytes(source.model(job, model)[0] if isinstance(model, int) else model)
     return file
 
 

@@ -19,7 +19,7 @@ from fedjob._manifest.reading import with_layout
 from fedjob._observer import inform, warn
 from fedjob._results.partition import count_examples
 from fedjob_operator._api.resolve import clients_per_round, over_select, training_of
-from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.scheduling.selection import select
 from fedjob_operator._core.state.clients import wanted_clients
@@ -96,12 +96,6 @@ class _Client(NamedTuple):
     epochs: int
 
 
-class _Spending(NamedTuple):
-    epsilon: float
-    trainings: int
-    examples: int | None
-
-
 def forecast(job: FederatedJob, home: Path) -> Forecast | None:
     """Return the forecast of a job whose relative paths start at ``home``; ``None`` if it spends no budget."""
     spec = job.spec
@@ -110,18 +104,16 @@ def forecast(job: FederatedJob, home: Path) -> Forecast | None:
         return None
     groups = wanted_clients(with_layout(job))
     clients = {}
-    for index, rounds in _selections(job).items():
+    for index, rounds in _selections(spec, tuple(groups)).items():
         training = training_of(spec, groups[index])
         clients[index] = _Client(examples=None, rounds=rounds, batch_size=training.batch_size, epochs=training.epochs)
     known = list(clients.values())
     uncounted: set[_Client] = set()
     if settings.unit is PrivacyUnit.RECORD:
-        examples = _examples(job, home)
+        examples = _examples(job, groups, home)
         known = [client._replace(examples=examples[index]) for index, client in clients.items() if index in examples]
         uncounted = {client for index, client in clients.items() if index not in examples}
-    assumed: list[list[_Client]] = []
-    if uncounted:
-        assumed = [[client._replace(examples=count) for client in uncounted] for count in ASSUMED_EXAMPLES]
+    assumed = [[client._replace(examples=count) for client in uncounted] for count in ASSUMED_EXAMPLES]
     return Forecast(
         unit=settings.unit,
         delta=settings.delta,
@@ -129,7 +121,7 @@ def forecast(job: FederatedJob, home: Path) -> Forecast | None:
         noise_multiplier=settings.noise_multiplier,
         rounds=spec.rounds,
         known=_outlook(spec, settings, known) if known else None,
-        assumed=tuple(_outlook(spec, settings, clients) for clients in assumed),
+        assumed=tuple(_outlook(spec, settings, clients) for clients in assumed if clients),
     )
 
 
@@ -145,10 +137,8 @@ def tell(expected: Forecast) -> None:
         warn(f"warning: the privacy budget {end}; for all rounds, {remedy}")
 
 
-def _selections(job: FederatedJob) -> Mapping[int, Sequence[int]]:
+def _selections(spec: FederatedJobSpec, clients: tuple[int, ...]) -> Mapping[int, Sequence[int]]:
     """Return the rounds of each client that is ever selected; all rounds if there are too many to compute."""
-    spec = job.spec
-    clients = tuple(wanted_clients(with_layout(job)))
     count = clients_per_round(spec) + over_select(spec)
     numbers = range(1, spec.rounds + 1)
     if count >= len(clients) or len(clients) * spec.rounds > MAX_RANKS:
@@ -160,9 +150,8 @@ def _selections(job: FederatedJob) -> Mapping[int, Sequence[int]]:
     return {index: tuple(rounds) for index, rounds in selected.items()}
 
 
-def _examples(job: FederatedJob, home: Path) -> dict[int, int]:
+def _examples(job: FederatedJob, groups: Mapping[int, ClientGroup], home: Path) -> dict[int, int]:
     """Return the training examples of the clients whose data are here. An external client may have other data."""
-    groups = wanted_clients(with_layout(job))
     here = {index for index, group in groups.items() if group.external is None}
     if not here:
         return {}
@@ -182,14 +171,11 @@ def _outlook(spec: FederatedJobSpec, settings: Differential, clients: Iterable[_
     last_round = spec.rounds
     needed = 0.0
     for examples, rounds, batch_size, epochs in dict.fromkeys(clients):
-        if examples is None:  # the whole update counts, once in a round
-            rate = 1.0
-            steps = 1
-        else:
-            rate, steps = record_steps(examples, batch_size, epochs)
+        # With the unit Client, the whole update counts, once in a round.
+        rate, steps = (1.0, 1) if examples is None else record_steps(examples, batch_size, epochs)
         trainings = len(rounds)
         epsilon = spent(rate, noise, trainings * steps, delta)
-        spendings.append(_Spending(epsilon, trainings, examples))
+        spendings.append((epsilon, trainings, examples))
         # The job ends once any client lacks the budget for another round, even if no later round selects it.
         spare_trainings = 1 if rounds[-1] < spec.rounds else 0
         reserved_steps = (trainings + spare_trainings) * steps
@@ -200,6 +186,6 @@ def _outlook(spec: FederatedJobSpec, settings: Differential, clients: Iterable[_
         # Search again only if the noise so far is too little for this client. Infinity means that none is enough.
         if not needed or (math.isfinite(needed) and spent(rate, needed, reserved_steps, delta) > budget):
             needed = noise_for(rate, reserved_steps, delta, budget)
-    epsilon, trainings, examples = max(spendings, key=lambda spending: (spending.epsilon, spending.trainings))
+    epsilon, trainings, examples = max(spendings, key=lambda spending: spending[:2])  # examples may be None
     least = needed if math.isfinite(needed) else None
     return Outlook(examples=examples, trainings=trainings, epsilon=epsilon, rounds=last_round, needed_noise=least)

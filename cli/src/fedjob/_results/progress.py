@@ -76,7 +76,9 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     is_unusual = status.phase not in TERMINAL and status.reason and status.reason not in ROUTINE
     if is_unusual and _has_news(job, before):
         lines.append(f"{status.phase}: {status.message}")
-        lines += _resume_notes(status)
+        is_local = status.images is None  # such a run does not start these clients again by itself
+        if is_local and status.phase is Phase.WAITING_FOR_CLIENTS and "(given up)" in (status.message or ""):
+            lines.append("note: to start the clients that are given up again, interrupt the run and resume it")
     newly_lost = set(status.clients.lost_indices) - set(before.clients.lost_indices)
     lines += _lost(job, sorted(newly_lost))
     lines += _silences(job, before)
@@ -125,16 +127,6 @@ def _has_news(job: FederatedJob, before: FederatedJobStatus) -> bool:
     if status.phase is Phase.STARTING and _has_few_members(job):
         return has_changed or (has_new_message and not awaits_listing)
     return has_changed and not awaits_listing
-
-
-def _resume_notes(status: FederatedJobStatus) -> list[str]:
-    """Return a note if a local run waits for something that will not come by itself."""
-    is_on_cluster = status.images is not None
-    if is_on_cluster:
-        return []
-    if status.phase is Phase.WAITING_FOR_CLIENTS and "(given up)" in (status.message or ""):
-        return ["note: to start the clients that are given up again, interrupt the run and resume it"]
-    return []
 
 
 def _lost(job: FederatedJob, clients: list[int]) -> list[str]:
@@ -209,12 +201,8 @@ def _client_problems(status: FederatedJobStatus) -> set[str]:
     parts = (status.message or "").split("; ")
     sites = (f"{name}: " for name in status.federation.names) if status.federation else ()
     subjects = ("client ", "the worker of ", "the host of ", *sites)  # host: up to 0.4.0
-    problems = set()
-    for part in parts:  # such as "client 3: starting"
-        _subject, _, state = part.partition(": ")
-        if part.startswith(subjects) and state not in ORDINARY:
-            problems.add(part)
-    return problems
+    states = {part: part.partition(": ")[2] for part in parts if part.startswith(subjects)}  # "client 3: starting"
+    return {part for part, state in states.items() if state not in ORDINARY}
 
 
 def committed_rows(job: FederatedJob, before: FederatedJobStatus) -> list[RecentRound]:

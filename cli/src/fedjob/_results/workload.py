@@ -131,7 +131,4 @@ def all_exports() -> list[WorkloadExport]:
 
 def workload_formats() -> dict[str, ModelFormat]:
     """Return the formats of all workloads by name."""
-    formats: dict[str, ModelFormat] = {}
-    for export in all_exports():
-        formats.update(export.formats)
-    return formats
+    return {name: added for export in all_exports() for name, added in export.formats.items()}

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from fedjob._cli.commands.options import FOLDER, ON_CLUSTER, PORT, PathType
+from fedjob._cli.commands.options import FILE, FOLDER, ON_CLUSTER, PEM, PORT
 from fedjob._cli.commands.root import cli
 from fedjob._cli.output import say
 
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
 NAME = click.argument("name", metavar="NAME")
 SITES = click.argument("sites", metavar="[SITE]...", nargs=-1)
-PEM = PathType(exists=True, dir_okay=False)
 
 
 @cli.group("federation")
@@ -95,7 +94,7 @@ def invite_command(
 
 
 @federation_group.command("login")
-@click.argument("invitation", metavar="INVITATION", type=PathType(dir_okay=False))
+@click.argument("invitation", metavar="INVITATION", type=FILE)
 @click.option("--server-ca", type=PEM, help="PEM file with a further authority to trust, such as your proxy's.")
 @click.option("--insecure", is_flag=True, help="Allow a hub without TLS on another machine.")
 def login_command(invitation: Path, server_ca: Path | None, insecure: bool) -> None:
@@ -110,7 +109,7 @@ def login_command(invitation: Path, server_ca: Path | None, insecure: bool) -> N
 
 @federation_group.command("propose")
 @NAME
-@click.argument("file", metavar="FILE", type=PathType(dir_okay=False))
+@click.argument("file", metavar="FILE", type=FILE)
 @ON_CLUSTER
 def propose_command(name: str, file: Path, cluster: "Cluster | None") -> None:
     """Ask the sites to approve a project, with the analyses that it lists.

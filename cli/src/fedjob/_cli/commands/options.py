@@ -41,6 +41,7 @@ class PathType(click.Path):
 PORT = click.IntRange(1, 65535)
 FILE = PathType(dir_okay=False)
 FILE_OR_URL = PathType(dir_okay=False, objects=True)
+PEM = PathType(exists=True, dir_okay=False)
 FOLDER = PathType(file_okay=False)
 EXISTING_FOLDER = PathType(exists=True, file_okay=False)
 MANIFEST = click.argument("file", metavar="FILE", type=PathType())
@@ -80,20 +81,18 @@ Function = TypeVar("Function", bound=Callable[..., None])
 
 def security_options(command: Function) -> Function:
     """Add the options for connections between clients and server, and pass them on as one `Security`."""
+    certificate = "PEM file with the certificate. Clients then connect with TLS. Reloaded on change."
+    key = "PEM file with the key of --tls-cert.  [default: read from --tls-cert]"
+    openness = "Allow connections from other machines, although clients need no token to register."
 
+    @click.option("--tls-cert", type=PEM, envvar="FEDJOB_TLS_CERT", show_envvar=True, help=certificate)
+    @click.option("--tls-key", type=PEM, envvar="FEDJOB_TLS_KEY", show_envvar=True, help=key)
+    @click.option("--insecure", is_flag=True, envvar=INSECURE_VARIABLE, show_envvar=True, help=openness)
     @wraps(command)
     def secured(*, tls_cert: Path | None, tls_key: Path | None, insecure: bool, **arguments: Any) -> None:
         command(**arguments, security=Security(tls_cert=tls_cert, tls_key=tls_key, insecure=insecure))
 
-    function = cast("Function", secured)
-    file = PathType(exists=True, dir_okay=False)
-    common: dict[str, Any] = {"show_envvar": True}
-    certificate = "PEM file with the certificate. Clients then connect with TLS. Reloaded on change."
-    key = "PEM file with the key of --tls-cert.  [default: read from --tls-cert]"
-    insecure = "Allow connections from other machines, although clients need no token to register."
-    function = click.option("--insecure", is_flag=True, envvar=INSECURE_VARIABLE, help=insecure, **common)(function)
-    function = click.option("--tls-key", type=file, envvar="FEDJOB_TLS_KEY", help=key, **common)(function)
-    return click.option("--tls-cert", type=file, envvar="FEDJOB_TLS_CERT", help=certificate, **common)(function)
+    return cast("Function", secured)
 
 
 def folder_option(text: str, envvar: str | None = None) -> Callable[[Function], Function]:

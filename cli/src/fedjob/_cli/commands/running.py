@@ -6,7 +6,7 @@ The docstrings are the help texts. Each command imports its implementation when 
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -39,12 +39,9 @@ def fork_server() -> Iterator["ForkServer"]:
     """
     from fedjob_protocol._runtime.forkserver import ForkServer
 
-    forks = ForkServer(os.environ)
-    forks.prepare()
-    try:
+    with closing(ForkServer(os.environ)) as forks:
+        forks.prepare()
         yield forks
-    finally:
-        forks.close()
 
 
 @cli.command("run")

@@ -221,9 +221,7 @@ def _for_sites(job: FederatedJob, code: Code) -> dict[str, _Trainer]:
     group = federation_group(job.spec)
     if group is None:
         return {}
-    trainers = {}
-    for name, modules in site_modules(job).items():
-        trainers[name] = _Trainer(group.name, modules, has_image=True)
+    trainers = {name: _Trainer(group.name, modules, has_image=True) for name, modules in site_modules(job).items()}
     if command := script_of(group):
         trainers[command.text] = _Trainer(group.name, [], has_image=True, command=command)
     return {name: trainer for name, trainer in trainers.items() if trainer.files_in(code)}
