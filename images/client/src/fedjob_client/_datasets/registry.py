@@ -8,7 +8,7 @@ all rows.
 
 from dataclasses import replace
 from functools import cache, partial
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 import numpy as np
 
@@ -21,10 +21,11 @@ from fedjob_client.data.dataset import Array, Dataset, Source, Split, random_gen
 from fedjob_client.errors import DataError
 from fedjob_protocol._registry.builtin import DATA_SETS, implementation
 from fedjob_protocol._registry.workloads import MissingWorkloadError, require_built_in
-from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme, Role
+from fedjob_protocol.config import DataConfig, PartitionScheme, Role
 
 LIMIT_SEED: Final = 20_160_217
 """Seed of the choice of ``maxTrainSamples`` examples, which is the same in every job."""
+Side: TypeAlias = Literal["train", "test"]
 
 
 def load_dataset(
@@ -67,8 +68,8 @@ def load_dataset(
 def _own_part(source: Source, config: DataConfig) -> Dataset:
     """Return a client's part. The whole data set is not kept in memory."""
     return Dataset(
-        train=lambda: source.part(*_training_rows(source, config, Results())),
-        test=lambda: source.part(*_held_out_rows(source, config, Results())),
+        train=lambda: source.part(*_client_rows("train", source, config, Results())),
+        test=lambda: source.part(*_client_rows("test", source, config, Results())),
         count_classes=source.count_classes,
     )
 
@@ -84,67 +85,43 @@ def _shared_part(source: Source, config: DataConfig, results: Results) -> Datase
         return replace(part, x=x, y=part.y.copy())
 
     return Dataset(
-        train=lambda: copied(*_training_rows(source, config, results)),
-        test=lambda: copied(*_held_out_rows(source, config, results)),
+        train=lambda: copied(*_client_rows("train", source, config, results)),
+        test=lambda: copied(*_client_rows("test", source, config, results)),
         count_classes=partial(results.once, "classes", source.count_classes),
     )
 
 
-def _training_rows(source: Source, config: DataConfig, results: Results) -> tuple[Split, Array | slice]:
-    """Return all training examples, and this client's rows among them."""
-    whole = results.once("train", source.train)
+def _client_rows(side: Side, source: Source, config: DataConfig, results: Results) -> tuple[Split, Array | slice]:
+    """Return all examples of a side, and this client's rows among them."""
+
+    def examples_of(side: Side) -> tuple[Split, Array | slice]:
+        whole = results.once(side, source.train if side == "train" else source.test)
+        limit = config.max_train_samples if side == "train" else config.max_test_samples
+        return whole, results.once(f"{side} rows", lambda: limited(len(whole), limit))
+
+    whole, rows = examples_of(side)
     partition = config.partition
-    rows = results.once("train rows", lambda: limited(len(whole), config.max_train_samples))
     if partition is None:
         return whole, rows
 
-    def divide() -> Parts:
-        if _divides_by_patient(whole, partition):
-            train_owners, _ = _patient_owners(source, config, results)
-            return Parts(train_owners, partition.count)
-        return Parts(owners(whole.y[rows], partition, whole.users_of(rows)), partition.count)
-
-    client_rows = results.once("train parts", divide).of(partition)
-    return whole, client_rows if isinstance(rows, slice) else rows[client_rows]
-
-
-def _held_out_rows(source: Source, config: DataConfig, results: Results) -> tuple[Split, Array | slice]:
-    """Return all held-out examples, and this client's rows among them."""
-    whole = results.once("test", source.test)
-    partition = config.partition
-    rows = results.once("test rows", lambda: limited(len(whole), config.max_test_samples))
-    if partition is None:
-        return whole, rows
-
-    def divide() -> Parts:
-        if _divides_by_patient(whole, partition):
-            _, test_owners = _patient_owners(source, config, results)
-            return Parts(test_owners, partition.count)
-        train = results.once("train", source.train)
-        train_rows = limited(len(train), config.max_train_samples)
+    def divide() -> Array:
+        train, train_rows = examples_of("train")
+        if whole.patients is not None and partition.scheme is not PartitionScheme.BY_USER:
+            of_train, of_test = group_owners(_patients(train, train_rows), _patients(*examples_of("test")), partition)
+            return of_train if side == "train" else of_test
+        if side == "train":
+            return owners(whole.y[rows], partition, whole.users_of(rows))
         users = train.users_of(train_rows), whole.users_of(rows)
-        return Parts(held_out_owners(train.y[train_rows], whole.y[rows], partition, users), partition.count)
+        return held_out_owners(train.y[train_rows], whole.y[rows], partition, users)
 
-    client_rows = results.once("test parts", divide).of(partition)
+    client_rows = results.once(f"{side} parts", lambda: Parts(divide(), partition.count)).of(partition)
     return whole, client_rows if isinstance(rows, slice) else rows[client_rows]
 
 
-def _divides_by_patient(examples: Split, partition: PartitionConfig) -> bool:
-    return examples.patients is not None and partition.scheme is not PartitionScheme.BY_USER
-
-
-def _patient_owners(source: Source, config: DataConfig, results: Results) -> tuple[Array, Array]:
-    """Return the part of each training and held-out example. The examples of a patient stay together."""
-
-    def patients_and_labels(split: Split, limit: int | None) -> tuple[Array, Array]:
-        assert split.patients is not None
-        rows = limited(len(split), limit)
-        return split.patients[rows], split.y[rows]
-
-    assert config.partition is not None
-    train = patients_and_labels(results.once("train", source.train), config.max_train_samples)
-    test = patients_and_labels(results.once("test", source.test), config.max_test_samples)
-    return group_owners(train, test, config.partition)
+def _patients(split: Split, rows: Array | slice) -> tuple[Array, Array]:
+    """Return the patients and labels of some rows, so that the examples of a patient can stay together."""
+    assert split.patients is not None
+    return split.patients[rows], split.y[rows]
 
 
 def _source(config: DataConfig, seed: int, index: int) -> Source:

@@ -68,25 +68,18 @@ def group_owners(train: tuple[Array, Array], test: tuple[Array, Array], scheme: 
 
     A group counts as one example, with the label of its first.
     """
-    train_labels, train_group = _by_group(*train)
-    test_labels, test_group = _by_group(*test)
-    _check_enough_patients("to train on", patients=len(train_labels), examples=len(train_group), clients=scheme.count)
-    _check_enough_patients(
-        "that are held out", patients=len(test_labels), examples=len(test_group), clients=scheme.count
-    )
+    train_labels, train_group = _by_group(*train, scheme.count, "to train on")
+    test_labels, test_group = _by_group(*test, scheme.count, "that are held out")
     test_owners = held_out_owners(train_labels, test_labels, scheme) if len(test_labels) else np.empty(0, np.int64)
     train_owners = owners(train_labels, scheme)
     return train_owners[train_group], test_owners[test_group]
 
 
-def _check_enough_patients(side: str, *, patients: int, examples: int, clients: int) -> None:
-    has_repeats = patients < examples  # otherwise the partition's own error about examples fits
-    if patients < clients and has_repeats:
-        problem = f"{patients} patients {side} cannot be divided among {clients} clients"
+def _by_group(groups: Array, labels: Array, clients: int, side: str) -> tuple[Array, Array]:
+    """Return the label of each group, and the number of each example's group; raise `DataError` if they are too few."""
+    patients, first_examples, group_of_example = np.unique(groups, return_index=True, return_inverse=True)
+    has_repeats = len(patients) < len(groups)  # otherwise the partition's own error about examples fits
+    if len(patients) < clients and has_repeats:
+        problem = f"{len(patients)} patients {side} cannot be divided among {clients} clients"
         raise DataError(f"partition: {problem}; use fewer clients, or another data.parameters.heldOut")
-
-
-def _by_group(groups: Array, labels: Array) -> tuple[Array, Array]:
-    """Return the label of each group, and the number of each example's group."""
-    _, first_examples, group_of_example = np.unique(groups, return_index=True, return_inverse=True)
     return labels[first_examples], group_of_example

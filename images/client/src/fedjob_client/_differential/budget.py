@@ -9,7 +9,7 @@ and mappings count the steps of each such kind.
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -134,11 +134,7 @@ class Budget:
 
     @contextmanager
     def _locked(self) -> Iterator[None]:
-        with ExitStack() as locks:
-            if self._site:
-                site_ledger, _ = self._site
-                locks.enter_context(site_ledger.locked())
-            locks.enter_context(self._job_ledger.locked())
+        with self._site[0].locked() if self._site else nullcontext(), self._job_ledger.locked():
             yield
 
     def _excess(self, new_steps: Counter[Step]) -> str | None:

@@ -77,8 +77,7 @@ class _Activations:
         self.last = _zeros(count, *sizes.last, sizes.second)
         """The output of the second pooling."""
         self.second_argmaxes = np.empty((count, *sizes.last, sizes.second), dtype=np.uint8)
-        last_height, last_width = sizes.last
-        self.delta = np.empty((count, last_height * last_width * sizes.second), dtype=np.float32)
+        self.delta = np.empty_like(self.features)
         """The derivative with respect to `features`."""
 
     @property

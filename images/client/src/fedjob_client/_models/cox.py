@@ -37,8 +37,7 @@ class PartialLikelihood:
     """The negative logarithm of the partial likelihood at some linear predictors, and its derivatives."""
 
     def __init__(self, predictors: Array, y: Array) -> None:
-        _, time_index = np.unique(np.abs(y), return_inverse=True)
-        self._time = time_index
+        _, self._time = np.unique(np.abs(y), return_inverse=True)
         """For each row, the position of its time among the distinct times."""
         self._has_event = y > 0
         # A common shift cancels in each ratio of risks, and keeps exp from overflowing.

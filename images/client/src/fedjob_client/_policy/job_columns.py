@@ -53,13 +53,7 @@ def column_filter(config: ClientConfig) -> Callable[[str], bool]:
     """Return a test for whether a job's own settings let it use a column."""
     ignored = _in_parameters(config, "ignore")
     only = fixed_columns(config)
-
-    def may_use(key: str) -> bool:
-        if key in ignored:
-            return False
-        return only is None or key in only
-
-    return may_use
+    return lambda key: key not in ignored and (only is None or key in only)
 
 
 def fixed_columns(config: ClientConfig) -> frozenset[str] | None:

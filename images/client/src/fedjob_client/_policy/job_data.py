@@ -123,11 +123,8 @@ def _file_parameters(site: SitePolicy, wanted: ClientConfig, reader: str) -> dic
         raise reserved_error("query", name)
     if reader == CSV:
         check_csv_parameters(name, by_job)
-    if reader in (CSV, TABLE):
-        set_only_by_job = _offer(site, wanted).chosen
-        chosen_layout = set_only_by_job & _FILE_LAYOUT
-        if chosen_layout:
-            raise reserved_error(min(chosen_layout), name)
+    if reader in (CSV, TABLE) and (chosen_layout := _offer(site, wanted).chosen & _FILE_LAYOUT):
+        raise reserved_error(min(chosen_layout), name)
     if reader != TABLE or site.statistics is None:
         return merged_parameters(name, by_job, by_site)
     if wanted.trainer is None:

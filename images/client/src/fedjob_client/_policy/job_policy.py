@@ -5,8 +5,6 @@ has confirmed for secure aggregation, and the trainer and algorithm in the appro
 on an agent accepts no job without one.
 """
 
-from typing import Any
-
 from fedjob_client._policy.columns import narrowed
 from fedjob_client._policy.job_code import outline
 from fedjob_client._policy.mandate import Mandate
@@ -64,7 +62,8 @@ def under_mandate(site: SitePolicy, mandate: Mandate) -> JobPolicy:
     site = narrowed(site, mandate.config.data.name, mandate.columns)
     if mandate.analysis.image:
         site = with_image(site, mandate.config)
-    fields = dict(site) | _with_code(site, mandate) | {"trains_in_pod": mandate.pods is not None}
+    site = _with_code(site, mandate)
+    fields = dict(site) | {"trains_in_pod": mandate.pods is not None}
     fields["require"] = _with_keys(site.require, mandate)
     if site.statistics and site.statistics.allow_site_estimates is None and not site.require.has_secure_rule:
         # By default, a site's own estimates may leave unless it demands secure aggregation. The keys that were just
@@ -86,12 +85,14 @@ def with_image(site: SitePolicy, config: ClientConfig) -> SitePolicy:
     if site.code != "Ask":
         remedy = "remove image from the group, or ask the site to write `code: Ask` in its policy"
         raise RefusedError(f"image: an image is code, which the site does not accept; {remedy}")
-    trainers = site.trainers
-    if entry := trainer_entry(config):
-        trainers = (*trainers, entry)
-    algorithms = site.algorithms
-    if config.site_algorithm.name not in TRAITS:
-        algorithms = (*algorithms, config.site_algorithm.name)
+    return _allowing(site, config, trainer=True, algorithm=config.site_algorithm.name not in TRAITS)
+
+
+def _allowing(site: SitePolicy, config: ClientConfig, *, trainer: bool, algorithm: bool) -> SitePolicy:
+    """Return a policy that also lists a job's trainer, its algorithm, or both."""
+    entry = trainer_entry(config)
+    trainers = (*site.trainers, entry) if entry and trainer else site.trainers
+    algorithms = (*site.algorithms, config.site_algorithm.name) if algorithm else site.algorithms
     return site.model_copy(update={"trainers": trainers, "algorithms": algorithms})
 
 
@@ -107,19 +108,13 @@ def _with_keys(required: Required, mandate: Mandate) -> Required:
     return required.model_copy(update={"secure_aggregation": rule})
 
 
-def _with_code(site: SitePolicy, mandate: Mandate) -> dict[str, Any]:
-    """Return the policy's trainers and algorithms, with those that come from the job's approved code."""
+def _with_code(site: SitePolicy, mandate: Mandate) -> SitePolicy:
+    """Allow a job the trainer and algorithm that come from its approved code."""
     if (digest := mandate.analysis.code) is None:
-        return {}
+        return site
     check_takes_code(site)
     config = mandate.config
     code = outline(mandate.folder, digest, config)
     if mandate.pods is None:  # otherwise the libraries of the pod's image count, and the pod checks them
         code.check()
-    trainers = site.trainers
-    if (entry := trainer_entry(config)) and code.has(config.trainer):
-        trainers = (*trainers, entry)
-    algorithms = site.algorithms
-    if code.has(config.site_algorithm.name):
-        algorithms = (*algorithms, config.site_algorithm.name)
-    return {"trainers": trainers, "algorithms": algorithms}
+    return _allowing(site, config, trainer=code.has(config.trainer), algorithm=code.has(config.site_algorithm.name))

@@ -20,12 +20,9 @@ def refuse(objections: Iterable[Objection]) -> None:
         RefusedError: The policy does not allow the job.
         SettingsError: The job's settings are invalid.
     """
-    objection = next(iter(objections), None)
-    if objection is None:
-        return
-    if objection.is_invalid:
-        raise SettingsError(objection.message)
-    raise RefusedError(objection.message)
+    for objection in objections:
+        kind = SettingsError if objection.is_invalid else RefusedError
+        raise kind(objection.message)
 
 
 def lacking_tables(rule: str, work: str) -> RefusedError:

@@ -17,12 +17,8 @@ def without_damaged_metadata(content: bytes) -> bytes:
     """Return a PNG without the metadata whose checksum is wrong, as after a name was overwritten in place."""
     kept = [SIGNATURE]
     start = len(SIGNATURE)
-    while True:
-        kind = content[start + 4 : start + 8]
-        if not kind.isalpha():  # the end of the file, or no chunk
-            break
-        if kind == b"IDAT":  # the pixels begin, and Pillow checks no later chunk
-            break
+    # A chunk's type has only letters. With IDAT the pixels begin, and Pillow checks no later chunk.
+    while (kind := content[start + 4 : start + 8]).isalpha() and kind != b"IDAT":
         data_length = int.from_bytes(content[start : start + 4])
         end = start + data_length + _FRAME_BYTES
         chunk = content[start:end]

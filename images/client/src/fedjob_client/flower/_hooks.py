@@ -26,7 +26,7 @@ from flwr.serverapp.strategy import Strategy
 
 from fedjob_client.errors import TrainerError
 from fedjob_client.flower._arrays import arrays_in, filled, places, shared
-from fedjob_client.flower._nodes import Refused, sampled_like_jobs
+from fedjob_client.flower._nodes import Refused, is_flowers, sampled_like_jobs
 from fedjob_client.flower._replies import measured, numbers
 from fedjob_client.flower._rounds import WITH_STATE, Rounds
 from fedjob_client.flower._takeover import family
@@ -35,11 +35,6 @@ from fedjob_client.trainer import Array, Metrics
 RELATIVE_ERROR: Final = 1e-5
 ABSOLUTE_ERROR: Final = 1e-6
 """Together, the difference that rounding explains: Flower sums in the type of the arrays."""
-
-
-def is_flowers(code: Any) -> bool:
-    """Return whether a class or function is part of Flower."""
-    return str(getattr(code, "__module__", "")).startswith("flwr.")
 
 
 def train_metric_function(strategy: Any) -> Any:

@@ -18,7 +18,7 @@ from typing import Any, Final
 from flwr.app import Message, MetricRecord, RecordDict
 
 from fedjob_client.flower._arrays import arrays_in, infinities, model_of
-from fedjob_client.flower._nodes import Nodes, selected
+from fedjob_client.flower._nodes import Nodes, is_flowers, selected
 from fedjob_client.flower._replies import numbers
 from fedjob_client.flower._settings import changes_of, settings_of
 from fedjob_client.flower._takeover import Start
@@ -116,7 +116,7 @@ def metric_limits(strategy: Any) -> Iterator[str]:
     """Check that the metric functions only take weighted means, as a job does."""
     for name in METRIC_FUNCTIONS:
         function = getattr(strategy, name, None)
-        if not function or getattr(function, "__module__", "").startswith("flwr."):
+        if not function or is_flowers(function):
             continue
         if not _takes_means(function, getattr(strategy, "weighted_by_key", None)):
             yield f"a metric function that is not a weighted mean ({name})"

@@ -16,7 +16,7 @@ from fedjob_client.errors import TrainerError
 from fedjob_client.flower._arrays import arrays_in
 from fedjob_client.flower._legacy import messages_of
 from fedjob_client.flower._limits import later_stages, message_limits, metric_limits, schedule_limits, value_limits
-from fedjob_client.flower._nodes import Nodes, Refused, sampled_like_jobs, without_waiting
+from fedjob_client.flower._nodes import Nodes, Refused, is_flowers, sampled_like_jobs, without_waiting
 from fedjob_client.flower._project import Project, read_project
 from fedjob_client.flower._settings import changes_of, settings_of
 from fedjob_client.flower._strategies import translate
@@ -85,23 +85,15 @@ def job_of(
         percentage = f"{100 * first_round_clients // clients}%"
         spec["roundPolicy"] = {"clientsPerRound": percentage if clients <= 100 else first_round_clients}
     evaluates = any(counts["evaluate"])
-    modes = []
-    if started.evaluate_fn:
-        modes.append("Evaluator")
-    if evaluates:
-        modes.append("Clients")
-    spec["evaluation"] = {"modes": modes}
+    modes = {"Evaluator": started.evaluate_fn, "Clients": evaluates}
+    spec["evaluation"] = {"modes": [mode for mode, is_used in modes.items() if is_used]}
     notes = [*translation.warnings, *(f"the job runs without {limit}" for limit in limits)]
     is_legacy = bool(started.server)
-    if is_legacy and not started.evaluate_fn and _overrides_evaluate(started.strategy):
+    if is_legacy and not started.evaluate_fn and not is_flowers(type(started.strategy).evaluate):
         notes.append(f"{type(started.strategy).__name__}.evaluate does not run, since the strategy has no evaluate_fn")
     if evaluates and min(counts["evaluate"]) < clients:
         notes.append(f"all {clients} clients evaluate each round, not only those that the strategy samples")
     return {"name": project.name, "spec": spec, "notes": notes}
-
-
-def _overrides_evaluate(strategy: Any) -> bool:
-    return not type(strategy).evaluate.__module__.startswith("flwr.")
 
 
 def _from_client(project: Project, clients: int) -> ArrayRecord:

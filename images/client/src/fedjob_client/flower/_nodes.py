@@ -98,11 +98,16 @@ class Nodes:
         raise self.refusal
 
 
+def is_flowers(code: Any) -> bool:
+    """Return whether a class or function is part of Flower."""
+    return str(getattr(code, "__module__", "")).startswith("flwr.")
+
+
 def check_minimums(strategy: Any, nodes: Nodes) -> None:
     """Refuse a strategy whose evaluation would wait for more nodes, before it trains."""
-    is_flowers = type(strategy).configure_evaluate.__module__.startswith("flwr.")
+    is_standard = is_flowers(type(strategy).configure_evaluate)
     needed = getattr(strategy, "min_evaluate_nodes", 0)
-    if is_flowers and getattr(strategy, "fraction_evaluate", 0) and needed > nodes.count:
+    if is_standard and getattr(strategy, "fraction_evaluate", 0) and needed > nodes.count:
         nodes.too_few(max(needed, strategy.min_available_nodes, strategy.min_train_nodes))
 
 

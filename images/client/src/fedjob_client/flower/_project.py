@@ -41,15 +41,16 @@ class Project:
 
     def spec_of(self, found: Start, translation: Translation, clients: int, **parameters: Any) -> dict[str, Any]:
         """Return the spec for the strategy that the app has started with ``found``, and its counterpart in fedjob."""
+        strategy = translation.strategy
         weights_by_examples = translation.weight_key in EXAMPLES
         spec = self.spec(
             clients,
             order=order_of(found.arrays or ()),
             weightKey=None if weights_by_examples else translation.weight_key,
-            unweighted=is_unweighted(translation.strategy),
+            unweighted=strategy["name"] in {"Median", "TrimmedMean", "Krum"} or strategy.get("weighting") == "Uniform",
             **parameters,
         )
-        return spec | {"rounds": found.rounds, "strategy": translation.strategy}
+        return spec | {"rounds": found.rounds, "strategy": strategy}
 
 
 def read_project(folder: Path, run_config: Sequence[str]) -> Project:
@@ -67,8 +68,3 @@ def read_project(folder: Path, run_config: Sequence[str]) -> Project:
         config=get_fused_config_from_dir(folder, overrides),
         supernodes=None if supernodes is None else int(supernodes),
     )
-
-
-def is_unweighted(strategy: Mapping[str, Any]) -> bool:
-    """Return whether all updates count the same under a job's strategy."""
-    return strategy["name"] in {"Median", "TrimmedMean", "Krum"} or strategy.get("weighting") == "Uniform"

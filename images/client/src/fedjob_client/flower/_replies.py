@@ -42,11 +42,7 @@ def measured(content: RecordDict, key: str) -> tuple[float | None, Metrics]:
         if not isinstance(record, ArrayRecord) and not name.endswith(".status"):
             values |= record
     weight_names = EXAMPLES if key in EXAMPLES else (key,)
-    weight = None
-    for name in weight_names:
-        if name in values:
-            weight = values.pop(name)
-            break
+    weight = next((values.pop(name) for name in weight_names if name in values), None)
     legacy_counts = [record for name, record in content.metric_records.items() if name.endswith("res.num_examples")]
     if legacy_counts and key in EXAMPLES:  # a NumPyClient's real count overrides a metric of the same name
         weight = legacy_counts[0]["num_examples"]

@@ -151,10 +151,7 @@ class Rounds:
             save(self._files.record(self.number), {"record": self.record})
         shutil.rmtree(self._files.mailbox(self.number), ignore_errors=True)
         prefixes = {"server": "", "clients": "clients/" if "server" in self.metrics else "", "train": "train/"}
-        shown = {}
-        for source, metrics in self.metrics.items():
-            for name, value in metrics.items():
-                shown[prefixes[source] + name] = value
+        shown = {prefixes[source] + name: value for source, own in self.metrics.items() for name, value in own.items()}
         self._ask("report", round=self.number, metrics=shown)
 
     @cached_property

@@ -23,8 +23,8 @@ from fedjob_client.errors import TrainerError
 from fedjob_client.flower._archive import load, save
 from fedjob_client.flower._arrays import model_of
 from fedjob_client.flower._files import StageFiles
-from fedjob_client.flower._hooks import Hooks, is_flowers, train_metric_function
-from fedjob_client.flower._nodes import Nodes, check_minimums
+from fedjob_client.flower._hooks import Hooks, train_metric_function
+from fedjob_client.flower._nodes import Nodes, check_minimums, is_flowers
 from fedjob_client.flower._project import Project
 from fedjob_client.flower._rounds import Rounds
 from fedjob_client.flower._strategies import Translation, translate

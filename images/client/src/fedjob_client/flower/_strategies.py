@@ -174,13 +174,8 @@ def _parts(found: Start) -> list[Any]:
     parts = [part for part in (found.strategy, found.server) if part is not None]
     for part in parts:  # the list grows, so inner strategies are searched too
         for value in vars(part).values():
-            if isinstance(value, dict):
-                held = list(value.values())
-            elif isinstance(value, list | tuple):
-                held = list(value)
-            else:
-                held = [value]
-            for inner in held:
+            held = list(value.values()) if isinstance(value, dict) else value
+            for inner in held if isinstance(held, list | tuple) else [held]:
                 if isinstance(inner, Strategy | LegacyStrategy) and not any(inner is known for known in parts):
                     parts.append(inner)
     return parts

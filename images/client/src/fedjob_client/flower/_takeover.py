@@ -165,8 +165,9 @@ def _call(
     """Convert a call of ``start``; ``None`` for an overridden one that does not name the model and the rounds."""
     bound = signature(method).bind(*args, **named)
     bound.apply_defaults()
-    parameters = bound.signature.parameters
-    kwargs_name = next((name for name in parameters if parameters[name].kind is Parameter.VAR_KEYWORD), None)
+    names_by_kind = {parameter.kind: name for name, parameter in bound.signature.parameters.items()}
+    args_name = names_by_kind.get(Parameter.VAR_POSITIONAL)
+    kwargs_name = names_by_kind.get(Parameter.VAR_KEYWORD)
     keywords = bound.arguments[kwargs_name] if kwargs_name else {}
     arguments = {name: value for name, value in bound.arguments.items() if name != kwargs_name} | keywords
     if not {"initial_arrays", "num_rounds"} <= arguments.keys():
@@ -195,16 +196,9 @@ def _call(
         evaluate_config=arguments.get("evaluate_config") or {},
         evaluate_fn=arguments.get("evaluate_fn"),
         timeout=arguments.get("timeout", 3600),
-        extra={
-            name: value for name, value in arguments.items() if name not in usual and not _is_star_args(bound, name)
-        },
+        extra={name: value for name, value in arguments.items() if name not in usual and name != args_name},
     )
     return started, loop
-
-
-def _is_star_args(bound: Any, name: str) -> bool:
-    parameter = bound.signature.parameters.get(name)
-    return parameter is not None and parameter.kind is Parameter.VAR_POSITIONAL
 
 
 def _legacy_call(components: Mapping[str, Any], nodes: Nodes) -> tuple[Start, Loop]:

@@ -5,6 +5,7 @@ Only rank 0 gets arrays from the client. So all ranks take part in each method, 
 
 from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -85,7 +86,7 @@ class DistributedModel(ModuleModel):
             raise ScriptFaultError("the strategy corrects the gradients, which a sharded model cannot do; use FedProx")
         self._load(tensors, params)
         samples = samples_of(tensors)
-        return Start(sample=samples.__getitem__, delta=self._delta_from(params))
+        return Start(sample=samples.__getitem__, delta=partial(self._delta, params))
 
     @override
     def _agreed(self, *, has_examples: bool) -> bool:
@@ -96,14 +97,11 @@ class DistributedModel(ModuleModel):
         self._transfer.check_replicas({name: value for name, value in self._tensors().items() if value.requires_grad})
         return 0
 
-    def _delta_from(self, params: Params) -> Callable[[Mapping[str, Any], Room], Params]:
-        def delta(tensors: Mapping[str, Any], room: Room) -> Params:
-            arrays = empty_delta(params, params, room) if params else {}
-            for name, block, values in self._transfer.gather(tensors):
-                block.write(arrays[name], _update(values, params[name], block.read))
-            return arrays
-
-        return delta
+    def _delta(self, params: Params, tensors: Mapping[str, Any], room: Room) -> Params:
+        arrays = empty_delta(params, params, room) if params else {}
+        for name, block, values in self._transfer.gather(tensors):
+            block.write(arrays[name], _update(values, params[name], block.read))
+        return arrays
 
 
 def _check_process_group(launch: Launch) -> None:

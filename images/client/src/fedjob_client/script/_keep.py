@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, M
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 import xxhash
@@ -28,9 +28,6 @@ from fedjob_client.randomness import privacy_source
 from fedjob_client.script._optimizers import load_in_place
 from fedjob_client.script._watch.samples import distance, is_weight, memory_of, sample
 from fedjob_client.trainer import Params
-
-if TYPE_CHECKING:
-    from fedjob_client.script._tensor_files import TensorFiles
 
 CHANGED_SETTING: Final = (
     "the script has another learning rate or schedule than its stored state, which would override it; undo the change, "
@@ -60,7 +57,11 @@ class KeptObjects:
     """
 
     def __init__(self, objects: Sequence[Any], device: str, carried: Any = None, folder: Path | None = None) -> None:
-        self._files = _tensor_files(folder) if folder else None
+        self._files = None
+        if folder:
+            from fedjob_client.script._tensor_files import TensorFiles  # noqa: PLC0415 - needs PyTorch
+
+            self._files = TensorFiles(folder)
         self.generators = list(filter(None, map(generator_access, objects)))
         self._device = device
         self._carried = carried
@@ -190,12 +191,6 @@ class KeptObjects:
         if move.is_needed:
             stored = move.placed(stored, like={"state": read()})
         return stored["state"]
-
-
-def _tensor_files(folder: Path) -> "TensorFiles":
-    from fedjob_client.script._tensor_files import TensorFiles  # noqa: PLC0415 - needs PyTorch
-
-    return TensorFiles(folder)
 
 
 def _access(name: str, item: Any) -> _Access:

@@ -9,9 +9,10 @@ import logging
 import uuid
 import warnings
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from numbers import Real
 from typing import Any, Final, cast
+from unittest.mock import patch
 
 from torch.optim.lr_scheduler import LambdaLR, LRScheduler, ReduceLROnPlateau
 from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
@@ -49,12 +50,9 @@ def unlisted(module: Any, keep: Sequence[Any], census: Census) -> list[Any]:
     return sorted(found, key=lambda item: (item in schedules, order(item)))
 
 
-@contextmanager
-def without_steps() -> Iterator[None]:
+def without_steps() -> AbstractContextManager[object]:
     """Let a block move schedules on although their optimizers take no step."""
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", UserWarning)
-        yield
+    return warnings.catch_warnings(action="ignore", category=UserWarning)
 
 
 @contextmanager
@@ -163,7 +161,7 @@ class Schedules:
         with ExitStack() as stack:
             for kind in {type(item) for item in self._paced}:
                 for method in ("step", "step_update") if hasattr(kind, "step_update") else ("step",):
-                    stack.enter_context(_counting(kind, method, paces, self._live, number))
+                    stack.enter_context(patch.object(kind, method, _counting(kind, method, paces, self._live, number)))
             yield
         self._round = number
         self.paces = list(paces.values())
@@ -219,11 +217,9 @@ class Schedules:
                 schedule.step()
 
 
-@contextmanager
-def _counting(kind: Any, method: str, paces: dict[int, Pace], live: set[int], number: int) -> Iterator[None]:
-    """Note the calls of a class's method. A wrapper in an instance would become a part of its state."""
+def _counting(kind: Any, method: str, paces: dict[int, Pace], live: set[int], number: int) -> Callable[..., Any]:
+    """Wrap a class's method to note its calls. A wrapper in an instance would become a part of its state."""
     step: Callable[..., Any] = getattr(kind, method)
-    is_inherited = method not in vars(kind)
 
     def counted(schedule: Any, *arguments: Any, **named: Any) -> Any:
         if type(schedule) is kind and not is_compiling() and id(schedule) in paces:
@@ -242,14 +238,7 @@ def _counting(kind: Any, method: str, paces: dict[int, Pace], live: set[int], nu
                 live.add(id(schedule))
         return step(schedule, *arguments, **named)
 
-    setattr(kind, method, counted)
-    try:
-        yield
-    finally:
-        if is_inherited:
-            delattr(kind, method)
-        else:
-            setattr(kind, method, step)
+    return counted
 
 
 def _apply_to_groups(groups: list[dict[str, Any]], old: list[dict[str, Any]], new: list[dict[str, Any]]) -> bool:

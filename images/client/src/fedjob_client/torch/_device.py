@@ -7,7 +7,7 @@ It sees only its client's GPUs. `devices_of_steps` and `gpus_with_memory` let th
 import logging
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import cache
 from typing import Any, Final
 
@@ -145,11 +145,8 @@ def without_tf32() -> Iterator[None]:
         owners = (cudnn, matmul)
         name = "allow_tf32"
         exact = False
-    before = [(owner, getattr(owner, name)) for owner in owners]
-    try:
-        for owner, _ in before:
+    with ExitStack() as undo:
+        for owner in owners:
+            undo.callback(setattr, owner, name, getattr(owner, name))
             setattr(owner, name, exact)
         yield
-    finally:
-        for owner, value in before:
-            setattr(owner, name, value)

@@ -45,12 +45,7 @@ class ScratchBuffers:
 
     def watched(self, trainer: Any, fit: Callable[[TrainConfig], Result]) -> Callable[[TrainConfig], Result]:
         """Wrap a training loop, so that it raises `TrainerError` if it reads a buffer that was admitted as unread."""
-
-        def checked(config: TrainConfig) -> Result:
-            with self._refusing_reads(trainer):
-                return fit(config)
-
-        return checked if self._keys else fit
+        return self._refusing_reads(trainer)(fit) if self._keys else fit
 
     def admit(
         self, trainer: Any, make_twin: MakeTwin, changed: Sequence[str], params: Params, config: TrainConfig

@@ -43,12 +43,8 @@ class Taint(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
 
     def sources(self, value: Any) -> set[str]:
         """Return the buffers that some tensors depend on."""
-        sources: set[str] = set()
-        for tensor in _tensors(value):
-            storage = _storage(tensor)
-            if storage is not None:
-                sources.update(self._marks.get(storage, ()))
-        return sources
+        storages = map(_storage, _tensors(value))
+        return {key for storage in storages if storage is not None for key in self._marks.get(storage, ())}
 
     @override
     def __torch_function__(

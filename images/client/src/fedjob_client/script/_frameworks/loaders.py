@@ -15,19 +15,14 @@ from fedjob_client.script._context import launch
 
 def count_examples(loader: Any, purpose: str) -> int:
     """Return the number of examples that a loader draws from, in all processes of the client together."""
-    examples = getattr(loader, "dataset", None)
+    examples: Any = getattr(loader, "dataset", None)
     for part in _parts(loader):
         if isinstance(part, SubsetRandomSampler):
             examples = part.indices
         elif isinstance(part, DistributedSampler):
             examples = part.dataset
-    return length_of(examples, purpose)
-
-
-def length_of(dataset: Any, purpose: str) -> int:
-    """Return the length of a dataset; raise `TrainerError` if it has none."""
     try:
-        return len(dataset)
+        return len(examples)
     except (TypeError, NotImplementedError):
         raise _MisuseError(
             f"the {purpose} data have no dataset with a length, but the job weights clients by their number of "

@@ -9,6 +9,7 @@ import copy
 import random
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from itertools import count, islice
 from typing import Any, NamedTuple
 
@@ -124,22 +125,15 @@ class Stream:
 def _with_sizes(loader: Any) -> Any:
     """Return a copy of a loader that yields each batch after its number of examples."""
     counting = copy.copy(loader)
-    collate = _CountingCollate(loader.collate_fn, is_batched=loader.batch_size is not None)
+    collate = partial(_counted, loader.collate_fn, _rows if loader.batch_size is None else len)
     # Workers that outlast a pass would keep their random numbers. A loader refuses these assignments.
     vars(counting).update(collate_fn=collate, persistent_workers=False, _iterator=None)
     return counting
 
 
-class _CountingCollate:
-    """A class, so that it can be pickled for a loader's workers."""
-
-    def __init__(self, collate: Callable[[Any], Any], *, is_batched: bool) -> None:
-        self._collate = collate
-        self._is_batched = is_batched
-
-    def __call__(self, examples: Any) -> tuple[int, Any]:
-        size = len(examples) if self._is_batched else _rows(examples)
-        return size, self._collate(examples)
+def _counted(collate: Callable[[Any], Any], size: Callable[[Any], int], examples: Any) -> tuple[int, Any]:
+    """Not a closure, so that it can be pickled for a loader's workers."""
+    return size(examples), collate(examples)
 
 
 def _rows(batch: Any) -> int:

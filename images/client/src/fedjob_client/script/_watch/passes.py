@@ -39,11 +39,10 @@ class PassWatch:
         optimized = [parameter for optimizer in census.optimizers for parameter in parameters_of(optimizer)]
         lasting = {id(item): item for item in (*census.parameters, *optimized, *filter(torch.is_tensor, keep))}
         own = {id(item) for item in module.parameters()}
-        self._outside = [weakref.ref(item) for key, item in lasting.items() if key not in own and is_weight(item)]
+        outside = [item for key, item in lasting.items() if key not in own and is_weight(item)]
+        self._outside = [weakref.ref(item) for item in outside]
         lookup = Lookup(dict(module.named_parameters()))
-        self._copies = {
-            key for key, item in lasting.items() if key not in own and is_weight(item) and lookup.name_of(item)
-        }
+        self._copies = {id(item) for item in outside if lookup.name_of(item)}
         """The outside parameters that began with the model's values."""
         self._working_copies: dict[int, str] = {}
         """The model's names for outside parameters that the script trains, and then copies into the model."""
