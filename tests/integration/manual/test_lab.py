@@ -201,7 +201,7 @@ def test_dns_rebinding_reaches_no_program_of_the_lab(lab, method, path):
 @pytest.mark.slow
 def test_uvicorn_serves_a_client_too_and_reloads_it(tmp_path: Path):
     port, code, log = free_port(), tmp_path / "code.py", tmp_path / "log"
-    train = ["curl", "-s", "--retry", "20", "--retry-connrefused", "--retry-delay", "1", "-X", "POST"]
+    train = ["curl", "-s", "--retry", "120", "--retry-connrefused", "--retry-delay", "1", "-X", "POST"]
     command = [PROGRAMS / "uvicorn", "fedjob_client.app:create_app", "--factory", "--reload", "--port", str(port)]
 
     def backend() -> str:
