@@ -55,9 +55,7 @@ def _unshared_classes(data_sets: Mapping[str, OfferedDataSet]) -> Findings:
     classes_by_site = {site: data.classes for site, data in data_sets.items() if data.classes}
     if len(classes_by_site) < 2:
         return
-    site_counts: Counter[str] = Counter()
-    for classes in classes_by_site.values():
-        site_counts.update({value_key(name) for name in classes})
+    site_counts = Counter(key for classes in classes_by_site.values() for key in set(map(value_key, classes)))
     for site, classes in classes_by_site.items():
         if unshared := [repr(name) for name in classes if site_counts[value_key(name)] == 1]:
             remedy = "if it is misspelt, ask the site to rename it"

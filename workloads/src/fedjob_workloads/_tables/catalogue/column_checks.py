@@ -71,9 +71,7 @@ def declared_categories(config: ClientConfig) -> dict[str, tuple[str, ...] | Non
 
 
 def _missing_column_hint(key: str, names: Mapping[str, str], remedy: str | None) -> str:
-    similar = near_names(key, names)
-    if not similar:
-        similar = [other for other in names if other.startswith(key)]
+    similar = near_names(key, names) or [other for other in names if other.startswith(key)]
     if not similar:
         return remedy or f"it has {shortened(list(names.values()), 12)}"
     question = f"did you mean {names[similar[0]]!r}?"
@@ -91,11 +89,8 @@ def _value_errors(
     config: ClientConfig, key: str, column: ColumnBySite, *, is_categorical: bool
 ) -> list[tuple[str, str]]:
     """Return the findings of the first check that fails, since those of the later ones would follow from them."""
-    if not is_categorical:
-        if errors := list(_other_kinds(column)):
-            return errors
-        if errors := list(_other_codings(column)):
-            return errors
+    if not is_categorical and (errors := list(_other_kinds(column)) or list(_other_codings(column))):
+        return errors
     return list(_undeclared_values(config, key, column))
 
 
@@ -112,10 +107,7 @@ def _other_kinds(column: ColumnBySite) -> Findings:
 
 def _kinds_by_site(column: ColumnBySite) -> dict[str, Kind]:
     """Return the kind of a column at each site that tells it."""
-    categories: set[str] = set()
-    for offered in column.values():
-        if has_words(offered):
-            categories.update(spellings(offered.categories))
+    categories = {key for offered in column.values() if has_words(offered) for key in spellings(offered.categories)}
     kinds = {}
     for site, offered in column.items():
         if has_words(offered):

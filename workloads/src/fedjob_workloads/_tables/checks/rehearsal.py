@@ -2,7 +2,7 @@
 
 The same functions as in a job run here, without operator or network.
 
-As a program, it reads a `Request` from standard input, and prints a `Rehearsal` or one line on standard error.
+`main` reads a `Request` from standard input, and prints a `Rehearsal` or one line on standard error.
 """
 
 import sys
@@ -153,7 +153,3 @@ def main() -> None:
     except (ClientError, AlgorithmError) as error:
         sys.exit(str(error))
     sys.stdout.write(result.model_dump_json(by_alias=True, ensure_ascii=True))
-
-
-if __name__ == "__main__":
-    main()

@@ -24,9 +24,8 @@ def forget(folder: AgentFolder, data: str, patient: Sequence[str]) -> list[str]:
         outcome = changes.forget(policy, folder.projects, data, patient)
     finally:  # a command that finds no patient may still have completed an earlier one
         audit_removals(folder)
-    lines = []
-    for name, removal in sorted(outcome.removals.items()):
-        lines.append(f"{name}: {' '.join(_sentences(folder, name, removal))}")
+    removals = sorted(outcome.removals.items())
+    lines = [f"{name}: {' '.join(_sentences(folder, name, removal))}" for name, removal in removals]
     if outcome.may_be_in_source:
         lines.append(f"Also delete the patient from your table {data}, which jobs outside projects read as it is.")
     if any(removal.doubt for removal in outcome.removals.values()):

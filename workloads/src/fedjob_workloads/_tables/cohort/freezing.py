@@ -81,11 +81,9 @@ def candidate_of(
     )
 
     patients = count_patients(is_eligible, table.patients)
-    shares = {}
-    for name in project.columns:
-        share = rounded_share(count_patients(lacks[name_key(name)], table.patients), patients, min_cell)
-        if share is not None:
-            shares[name] = share
+    lacking = {name: count_patients(lacks[name_key(name)], table.patients) for name in project.columns}
+    rounded = {name: rounded_share(count, patients, min_cell) for name, count in lacking.items()}
+    shares = {name: share for name, share in rounded.items() if share is not None}
 
     whole = source.whole
     key_in_job = dict(zip(whole.keys_in_file, whole.keys, strict=True))

@@ -242,10 +242,7 @@ def _named_classes(grid: Grid, place: int, classes: tuple[Cell, ...]) -> Array:
     for number, key in enumerate(map(value_key, classes)):
         by_key[key] = -1 if key in by_key else number  # a key that two classes share names neither
     labels = [text.strip() for text in texts.to_pylist()]
-    numbers = []
-    for label in labels:
-        number_by_key = by_key.get(key_among(value_key(label), by_key), -1)
-        numbers.append(exact.get(label, number_by_key))
+    numbers = [exact.get(label, by_key.get(key_among(value_key(label), by_key), -1)) for label in labels]
     y = np.array(numbers, dtype=np.int64)[codes]
     unmatched = [label for label, number in zip(labels, numbers, strict=True) if number < 0]
     if unmatched:

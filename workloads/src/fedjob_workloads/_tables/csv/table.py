@@ -111,6 +111,4 @@ def _count_classes(settings: CsvParameters, tables: list[Split]) -> int | None:
     if isinstance(settings.classes, tuple):
         return len(settings.classes)
     are_labels_values = any(table.y.dtype != np.int64 for table in tables)
-    if are_labels_values:
-        return None
-    return max(2, 1 + max(int(table.y.max()) for table in tables))
+    return None if are_labels_values else max(2, 1 + max(int(table.y.max()) for table in tables))

@@ -58,10 +58,7 @@ def draft_unread(request: TablesRequest) -> dict[str, Any] | None:
     _check_request(request)
     if any(isinstance(table, Path) and not table.exists() for table in request.tables):
         return None  # `draft_tables` has the error for that
-    for drafting in all_draftings():
-        if document := drafting.from_options(request):
-            return document
-    return None
+    return next(filter(None, (drafting.from_options(request) for drafting in all_draftings())), None)
 
 
 def draft_once(request: TablesRequest | ExamplesRequest) -> Draft:

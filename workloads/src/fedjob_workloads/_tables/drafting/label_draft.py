@@ -142,9 +142,7 @@ def _strategy(request: TablesRequest, model: str) -> dict[str, Any]:
     spec = prediction_document(request, model, {"name": "FedAvg"})["spec"]
     privacy = as_object(spec.get("privacy"))
     differential = as_object(privacy.get("differential"))
-    if traits.is_regression and not differential:
-        return {"name": NEWTON}
-    return {"name": "FedAvg"}
+    return {"name": NEWTON if traits.is_regression and not differential else "FedAvg"}
 
 
 def _omission_note(rehearsal: Rehearsal) -> str | None:

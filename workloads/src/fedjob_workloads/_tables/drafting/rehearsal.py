@@ -61,12 +61,8 @@ def _read_files(configs: Sequence[ClientConfig], folder: Path, *, fits: bool) ->
     clients = [config.model_dump(mode="json", by_alias=True, exclude_none=True) for config in configs]
     text = json.dumps({"clients": clients, "fits": fits})
     data_set = configs[0].data.name
-    if data_set == TABLE:
-        task = "reading the tables"
-        seconds = None  # the usual time limit
-    else:
-        task = f"reading the {data_set}"
-        seconds = BASE_SECONDS  # it may have to download a pretrained model
+    task = "reading the tables" if data_set == TABLE else f"reading the {data_set}"
+    seconds = None if data_set == TABLE else BASE_SECONDS  # images and texts may have to download a pretrained model
     return ask_module(SURVEY, Rehearsal.model_validate_json, folder=folder, task=task, text=text, seconds=seconds)
 
 

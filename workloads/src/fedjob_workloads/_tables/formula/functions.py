@@ -82,10 +82,8 @@ def bound(call: Node) -> dict[str, Node]:
     required = {entry for entry in signature if not entry.endswith(("?", "!"))}
 
     free_names = (name for name in names if name not in call.keywords)
-    arguments = {}
-    for keyword, argument in zip(call.keywords, call.arguments, strict=True):
-        name = keyword or next(free_names, "")  # a surplus argument gets the empty name, which is refused below
-        arguments[name] = argument
+    # A surplus argument gets the empty name, which is refused below.
+    arguments = dict(zip((keyword or next(free_names, "") for keyword in call.keywords), call.arguments, strict=True))
     has_duplicate = len(arguments) < len(call.arguments)
     has_valid_names = required <= arguments.keys() <= set(allowed)
     if has_duplicate or not has_valid_names:

@@ -8,7 +8,7 @@ column names.
 import json
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from fedjob_client._datasets.examples import PromptAnswer
 from fedjob_client.errors import SettingsError
@@ -23,6 +23,7 @@ from fedjob_workloads._tables.media.chat_messages import (
 )
 from fedjob_workloads._tables.media.data_sets import TextsParameters
 from fedjob_workloads._tables.media.json_lines import JsonLines
+from fedjob_workloads._tables.media.records import _Cells
 from fedjob_workloads._tables.reading.objects import text_of
 
 Example: TypeAlias = str | PromptAnswer | Chat
@@ -85,16 +86,11 @@ def with_companions(form: Mapping[str, str], keys: Collection[str]) -> dict[str,
     return dict(form)
 
 
-class _Rows(Protocol):
-    def __call__(self, row: int) -> Mapping[str, object]: ...
-    def __iter__(self) -> Iterator[Mapping[str, object]]: ...
-
-
 @dataclass(frozen=True, slots=True)
 class Examples:
     """A function from a row to its example; it raises `NoExampleError`."""
 
-    cells: _Rows
+    cells: _Cells | JsonLines
     form: Mapping[str, str]
     unused_keys: set[str] = field(default_factory=set)
     """The fields that were left out of the chat messages read so far."""

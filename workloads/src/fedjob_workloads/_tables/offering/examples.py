@@ -39,13 +39,8 @@ _JSON_LINES: Final = frozenset({".jsonl", ".ndjson"})
 
 def example_format(name: str, path: str, changes: Sequence[Change]) -> str | None:
     """Return ``images`` or ``texts`` if a new entry has those, by the owner's settings or else by its path."""
-    settings = {}
-    for change in changes:
-        match change.path:
-            case ("data", data_name, field, *_) if data_name == name:
-                settings[field] = change.value
-            case _:
-                continue
+    of_entry = (change for change in changes if len(change.path) > 2 and change.path[:2] == ("data", name))
+    settings = {change.path[2]: change.value for change in of_entry}
     if "name" in settings:  # an entry's `name` is its format
         return settings["name"] if settings["name"] in EXAMPLES else None
     suffixes = {suffix.lower() for suffix in PurePath(path).suffixes[-2:]}  # the last may be that of a compression

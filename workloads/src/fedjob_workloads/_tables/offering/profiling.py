@@ -424,15 +424,11 @@ def _unit(grid: Grid, place: int, column: Column) -> str | None:
         return None
     if grid.header and column.title:  # from the row below the names
         return column.title
-    candidates: list[str] = []
-    for text in (column.title, column.name):
-        candidates += re.findall(r"[(\[]([^()\[\]]+)[)\]]$", text)  # in brackets at the end
+    in_final_brackets = r"[(\[]([^()\[\]]+)[)\]]$"
+    candidates: list[str] = [*re.findall(in_final_brackets, column.title), *re.findall(in_final_brackets, column.name)]
     if name_key(column.title) != column.key:
         candidates.append(column.title)
-    for text in candidates:
-        if _UNIT.fullmatch(folded(text)):
-            return text.strip().removeprefix("in ")
-    return None
+    return next((text.strip().removeprefix("in ") for text in candidates if _UNIT.fullmatch(folded(text))), None)
 
 
 def _likely_missing_codes(values: Array) -> tuple[object, ...]:
@@ -442,9 +438,8 @@ def _likely_missing_codes(values: Array) -> tuple[object, ...]:
     # Zero is far below if the smallest measurement is more than a standard deviation above it.
     is_zero_far_below = len(np.unique(others)) > MAX_CODES and others.min() > others.std()
     is_zero_alone = not len(others) and len(values) >= ENOUGH_ROWS
-    if (values == 0).any() and (is_zero_far_below or is_zero_alone):
-        return tuple(map(integral, [0, *codes]))
-    return tuple(map(integral, codes))
+    is_zero_a_code = (values == 0).any() and (is_zero_far_below or is_zero_alone)
+    return tuple(map(integral, [0, *codes] if is_zero_a_code else codes))
 
 
 if __name__ == "__main__":

@@ -25,12 +25,8 @@ def coefficients(
     order: dict[str | None, int] = {summary.key: index for index, summary in enumerate(sites[0].summary.columns)}
     references = {feature.key: feature.levels[0] for feature in preparation.features if feature.levels}
     estimates = _fitted(preparation, fit) if fit else _trained(preparation, tensors)
-
-    def position(estimate: Estimate | Inestimable) -> int:
-        return order.get(estimate.column, len(order))
-
     named = []
-    for estimate in sorted(estimates, key=position):
+    for estimate in sorted(estimates, key=lambda each: order.get(each.column, len(order))):
         figures = _figures(estimate, fit)
         if estimate.column is None:
             named.append(Coefficient(term=INTERCEPT, **figures))

@@ -51,10 +51,7 @@ def column_titles(sites: Sequence[SurveyedSite]) -> dict[str, str]:
     agreed = {}
     for column in by_column(sites).values():
         titles = {summary.title for summary in column.values() if summary.title}
-        if len(titles) != 1:
-            continue
         name = name_of(column)
-        title = titles.pop()
-        if title.lower() != name.lower():
+        if len(titles) == 1 and (title := titles.pop()).lower() != name.lower():
             agreed[name] = title
     return agreed

@@ -33,8 +33,7 @@ def exception_facts(policy: SitePolicy, mandate: Mandate) -> list[str]:
     submission = trainer_part_of(config).project_analysis(config, document, rows).submission(ledger)
     if not submission.all_required:
         return []
-    min_cell = policy.disclosure.min_cell
-    return list(_group_lines(submission, ledger, rows, min_cell))
+    return list(_group_lines(submission, ledger, rows, policy.disclosure.min_cell))
 
 
 def _ledger(history: ProjectHistory, rows: CohortRows) -> Ledger:

@@ -140,11 +140,8 @@ def _days(cell: str, order: str, rule: ColumnRule) -> float:
 
 def _month_number(month: str) -> str:
     """Return "3" for "march" or "märz"; a text that names no month is returned as it is."""
-    if month.isalpha():
-        for number, pattern in enumerate(_MONTHS, 1):
-            if re.match(pattern, month):
-                return str(number)
-    return month
+    numbers = (str(number) for number, pattern in enumerate(_MONTHS, 1) if re.match(pattern, month))
+    return next(numbers, month) if month.isalpha() else month
 
 
 def _seconds(clock: re.Match[str]) -> float:

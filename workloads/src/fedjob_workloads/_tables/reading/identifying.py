@@ -10,19 +10,16 @@ judges such columns here, without the job's settings. Exempt are the released co
 import logging
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
-from typing import Final
 
 from fedjob_client.errors import DataError, RefusedError
-from fedjob_protocol._tables.column_terms import MAX_LISTED
-from fedjob_protocol._tables.summary import MAX_LEVELS, Kind
+from fedjob_protocol._tables.column_terms import CONTENTS, MAX_LISTED
+from fedjob_protocol._tables.summary import MAX_LEVELS, UNUSABLE, Kind
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.grid import Grid, distinct, is_text
 from fedjob_workloads._tables.reading.kinds import kind_by_variety
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.personal import identifies_patients, stand_ins
 from fedjob_workloads._tables.reading.table import Column
-
-_IDENTIFYING_CONTENTS: Final = {Kind.DATE: "dates", Kind.IDENTIFIER: "identifiers", Kind.TEXT: "free text"}
 
 _log = logging.getLogger(__name__)
 
@@ -40,10 +37,10 @@ def refuse_identifying(
     for place in places:
         if _is_released(grid, place, wanted.released):
             continue
-        if content := _IDENTIFYING_CONTENTS.get(_inferred_kind(reader, grid, place, wanted)):
+        if (kind := _inferred_kind(reader, grid, place, wanted)) in UNUSABLE:
             raise RefusedError(
-                f"data: column {grid.name(place)!r} has {content}, which a job cannot use; leave it out, or, if it "
-                f"has none, name it in {' or '.join(lists)} in the site's policy"
+                f"data: column {grid.name(place)!r} has {CONTENTS[kind]}, which a job cannot use; leave it out, or, "
+                f"if it has none, name it in {' or '.join(lists)} in the site's policy"
             )
 
 
@@ -85,13 +82,9 @@ def _usable_columns(reader: Columns, places: Iterable[int]) -> dict[int, Column]
     """Read some columns, and return those with numbers or categories, by position."""
     columns = {}
     for place in places:
-        try:
-            column = reader.read(place)
-        except DataError:  # a job that reads this column reports it
-            continue
-        if column.kind in (Kind.NUMBER, Kind.CATEGORY):
-            columns[place] = column
-    return columns
+        with suppress(DataError):  # a job that reads this column reports it
+            columns[place] = reader.read(place)
+    return {place: column for place, column in columns.items() if column.kind in (Kind.NUMBER, Kind.CATEGORY)}
 
 
 def _inferred_kind(reader: Columns, grid: Grid, place: int, wanted: Wanted) -> Kind:

@@ -267,9 +267,6 @@ class _Ending:
         """Return whether a column that is always filled above a row is empty there, or has a word for its number."""
         cells = self._cells(row)
         numbers = self._numbers(row)
-        for place, column in enumerate(self._columns):
-            if place in numbers or not all(column[:row]):
-                continue
-            if place not in cells or _NUMBER.match(column[0]):
-                return True
-        return False
+        always_filled = {place: column for place, column in enumerate(self._columns) if all(column[:row])}
+        without_number = always_filled.keys() - numbers.keys()
+        return any(place not in cells or _NUMBER.match(always_filled[place][0]) for place in without_number)

@@ -55,14 +55,8 @@ def _floats(texts: Arrow) -> Array | None:
 
 def _shown_marks(texts: Arrow) -> set[str]:
     """Return the decimal marks without which some texts would be no numbers."""
-    fits_point = _match(texts, _NUMBER["."])
-    fits_comma = _match(texts, _NUMBER[","])
-    marks = set()
-    if (fits_point & ~fits_comma).any():
-        marks.add(".")
-    if (fits_comma & ~fits_point).any():
-        marks.add(",")
-    return marks
+    fits = {mark: _match(texts, pattern) for mark, pattern in _NUMBER.items()}
+    return {mark for mark, other in _OTHER_MARK.items() if (fits[mark] & ~fits[other]).any()}
 
 
 class Numerals:

@@ -47,11 +47,8 @@ def as_stated(cells: Columns, place: int, terms: ColumnTerms, *, is_released: bo
         column = cells.read(place)
     except DataError:  # codes such as 1, 2 and 2a may be a category
         return cells.read(place, terms.kind)
-    if column.kind is terms.kind:
-        return column
-    if column.kind in UNUSABLE and not is_released:
-        return column
-    return cells.read(place, terms.kind)
+    keeps_its_kind = column.kind is terms.kind or (column.kind in UNUSABLE and not is_released)
+    return column if keeps_its_kind else cells.read(place, terms.kind)
 
 
 def value_counts(column: Column, patients: Array | None) -> dict[str, int]:
@@ -68,11 +65,8 @@ def contradiction(column: Column, terms: ColumnTerms, patients: Array | None) ->
         return f"it has {CONTENTS[column.kind]}, not {CONTENTS[terms.kind]}"
     if not terms.categories:
         return None
-    unlisted = terms.unlisted(value_counts(column, patients))
-    if not unlisted:
-        return None
-    quoted = [repr(value) for value in unlisted]
-    return f"its categories lack {shortened(quoted, 5)}"
+    unlisted = [repr(value) for value in terms.unlisted(value_counts(column, patients))]
+    return f"its categories lack {shortened(unlisted, 5)}" if unlisted else None
 
 
 def check_terms(

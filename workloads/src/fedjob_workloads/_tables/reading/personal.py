@@ -123,14 +123,9 @@ def has_id_form(column: Column) -> bool:
 def second_ids(columns: Mapping[str, Column], patients: Array) -> set[str]:
     """Return the keys of the columns with one long number for each patient. ``patients`` has each row's patient."""
     patient_count = len(np.unique(patients))
-    keys = set()
-    for key, column in columns.items():
-        if not has_id_form(column):
-            continue
-        is_constant_per_patient = _are_determined_by(patients, column.values[:, None]).all()
-        if is_constant_per_patient and len(np.unique(column.values)) == patient_count:
-            keys.add(key)
-    return keys
+    long_numbers = {key: column.values for key, column in columns.items() if has_id_form(column)}
+    fixed = (key for key, values in long_numbers.items() if _are_determined_by(patients, values[:, None]).all())
+    return {key for key in fixed if len(np.unique(long_numbers[key])) == patient_count}
 
 
 def stand_ins(columns: Mapping[str, Column]) -> set[str]:

@@ -140,11 +140,8 @@ def _note_value_labels(
     grid: "Grid", places: Mapping[str, int], columns: Mapping[str, Column], notes: list[str]
 ) -> None:
     """Note the categories whose values are the labels of an SPSS, Stata or SAS file, and not its codes."""
-    labelled = []
-    for key, place in places.items():
-        if grid.facts_of(place).is_labelled and columns[key].levels:
-            labelled.append(grid.name(place)[:30])
-    if labelled:
+    categories = (place for key, place in places.items() if columns[key].levels)
+    if labelled := [grid.name(place)[:30] for place in categories if grid.facts_of(place).is_labelled]:
         notes.append(
             f"value labels are read as words, in the order of the alphabet: {shortened(labelled, 5)} "
             "(data.parameters.reference; for the codes, recode: {NAME: {codes: true}})"

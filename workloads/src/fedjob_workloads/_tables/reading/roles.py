@@ -83,19 +83,14 @@ def _normalized_id(text: str) -> str:
 
 def by_patient(grid: Grid, patients: Array) -> Grid:
     """Return a grid in which a value counts once for each patient. A name that repeats is then still no category."""
-    if not has_repeats(patients):
-        return grid
-    return replace(grid, patients=patients)
+    return replace(grid, patients=patients) if has_repeats(patients) else grid
 
 
 def identifier_codes(grid: Grid, form: FileFormat) -> dict[int, Array]:
     """Return the codes of each column that seems to identify patients, by its position."""
     reader = Columns(grid, form, notes=[])
-    identifiers = {}
-    for place in range(len(grid.columns)):
-        codes = _named_codes(reader, grid, place)
-        if codes is not None:
-            identifiers[place] = codes
+    by_place = {place: _named_codes(reader, grid, place) for place in range(len(grid.columns))}
+    identifiers = {place: codes for place, codes in by_place.items() if codes is not None}
     return identifiers | _unnamed_codes(grid, form, identifiers)
 
 
@@ -109,9 +104,7 @@ def _named_codes(reader: Columns, grid: Grid, place: int) -> Array | None:
     if not names_patients or has_formulas_without_result:
         return None
     codes = reader.groups(place)
-    if _distinct_count(codes) <= 2:  # two values may be patients and controls
-        return None
-    return codes
+    return codes if _distinct_count(codes) > 2 else None  # two values may be patients and controls
 
 
 def _unnamed_codes(grid: Grid, form: FileFormat, named: Mapping[int, Array]) -> dict[int, Array]:

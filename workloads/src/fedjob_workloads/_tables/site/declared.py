@@ -146,12 +146,8 @@ def _levels_of_label(design: Design) -> tuple[Sequence[str] | None, Sequence[str
     is_yes_or_no = design.positive is not None or design.outcome is Outcome.SURVIVAL
     if design.classes is None and not is_yes_or_no:
         raise ColumnError("data.parameters.classes is missing; list the labels, since no site tells them")
-    if design.classes:
-        label_levels = design.classes
-    elif design.positive:
-        label_levels = ()
-    else:
-        label_levels = (NO, YES)
+    default_levels = () if design.positive else (NO, YES)
+    label_levels = design.classes or default_levels
     outcome_levels = (NO, YES) if is_yes_or_no else label_levels
     return label_levels, outcome_levels
 

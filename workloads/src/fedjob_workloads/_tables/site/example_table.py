@@ -191,10 +191,7 @@ class ExampleTable(SiteTable):
         In the other order, a job could list a class that the policy does not, and learn whether the site has it.
         """
         if isinstance(self._offer, ExampleOffer) and self._offer.classes:
-            present: set[str] = set()
-            for rows in parts:
-                codes = np.unique(rows.label.values[rows.numbers])
-                present.update(rows.label.levels[code] for code in codes)
+            present = {rows.label.levels[code] for rows in parts for code in np.unique(rows.label.values[rows.numbers])}
             listed = {key_among(key, present) for key in self._offer.classes}
             if present - listed:
                 problem = "the site's data have a class that the site's policy does not list"

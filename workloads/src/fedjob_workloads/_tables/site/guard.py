@@ -77,11 +77,9 @@ class TableGuard:
         settings = table_settings(data)
         self._whole_file = read_whole(data, settings, offer, settings.group)
         self._whole_file.check_names(offer)
-        set_by_job = offer.chosen
-        if "categorical" in set_by_job:
-            self._whole_file.check_listed(map(name_key, settings.categorical), offer)
-        if "numeric" in set_by_job:
-            self._whole_file.check_listed(map(name_key, settings.numeric), offer)
+        for parameter, names in (("categorical", settings.categorical), ("numeric", settings.numeric)):
+            if parameter in offer.chosen:  # the job has set it
+                self._whole_file.check_listed(map(name_key, names), offer)
 
     def check_on_joining(self, summary: SiteSummary) -> None:
         """Check the model that this site's summary alone would give."""
@@ -162,8 +160,7 @@ class TableGuard:
         declared = {name_key(column.name) for column in self.source.declared_columns}
         if not declared or self.source.config.role is not Role.TRAINER:
             return
-        undeclared = {feature.key for feature in preparation.features} - declared
-        if undeclared:
+        if undeclared := {feature.key for feature in preparation.features} - declared:
             key = min(undeclared)
             raise ColumnError(f"the model uses the column {key!r}, which privacy.columns lacks; list it there")
 

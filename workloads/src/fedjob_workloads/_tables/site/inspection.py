@@ -164,10 +164,7 @@ class Inspection:
 def _count_short_scale(numbers: Array, patients: Array | None) -> dict[int, int]:
     """Count the patients who have each number, if all are among a few whole ones from -1 to 9."""
     for sample in (numbers[:100], numbers):  # the first rows rule out most columns
-        if not len(sample) or sample.min() < -1 or sample.max() > 9:
-            return {}
-        has_fractions = (sample != sample.astype(np.int8)).any()
-        if has_fractions:
+        if not len(sample) or sample.min() < -1 or sample.max() > 9 or (sample != sample.astype(np.int8)).any():
             return {}
     sizes = patients_by_code(numbers.astype(np.int8) + 1, patients)
     counts = {code: size for code, size in enumerate(sizes.tolist(), start=-1) if size}

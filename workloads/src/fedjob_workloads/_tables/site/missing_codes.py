@@ -5,7 +5,7 @@ one end of the column, and is isolated from the rest. So 99 counts among ages up
 All functions take the numbers of one column, without NaN.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from typing import Final
 
 import numpy as np
@@ -27,25 +27,15 @@ _HEAP: Final = 3
 
 def missing_codes(numbers: Array, valid_keys: Collection[str] = ()) -> list[float]:
     """Return the numbers that seem to be codes for a missing value and are not declared valid, in ascending order."""
+    if len(numbers) <= _TAIL:
+        return []
     codes: set[float] = set()
-    for sign, rows in _coded_ends(numbers):
-        if rows:
+    for sign, end in ((1, float(numbers.max())), (-1, float(numbers.min()))):
+        if sign * end > 0 and end in _CODES and (rows := _count_coded_rows(sign * numbers, sign)):
             outward = np.sort(sign * numbers)  # the coded end comes last
             extremes = sign * outward[-rows:]
             codes.update(extremes.tolist())
     return sorted(code for code in codes if value_key(code) not in valid_keys)
-
-
-def _coded_ends(numbers: Array) -> Iterator[tuple[int, int]]:
-    """Yield 1 for the upper end and -1 for the lower one, each with the number of its rows that have codes."""
-    if len(numbers) <= _TAIL:
-        return
-    highest = float(numbers.max())
-    if highest > 0 and highest in _CODES:
-        yield 1, _count_coded_rows(numbers, sign=1)
-    lowest = float(numbers.min())
-    if lowest < 0 and lowest in _CODES:
-        yield -1, _count_coded_rows(-numbers, sign=-1)
 
 
 def _count_coded_rows(numbers: Array, sign: int) -> int:
@@ -79,9 +69,7 @@ def _is_isolated(code: float, rows: int, values: Array, counts: Array) -> bool:
         is_largest_common = counts[-1] >= MIN_CELL
         ends_abruptly = is_largest_common and (rows >= _HEAP or len(values) <= 3)
         is_code_common = rows >= MIN_CELL
-        if not is_consecutive or distance < 4:
-            return False
-        return bool(ends_abruptly or is_code_common)
+        return bool(is_consecutive and distance >= 4 and (ends_abruptly or is_code_common))
     if distance > 5 * value_range:
         # Any number is far from a constant, so beside one only a long code such as 999 counts.
         is_constant = value_range == 0

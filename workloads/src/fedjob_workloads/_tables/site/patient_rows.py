@@ -32,9 +32,7 @@ def patient_rows(site: SiteTable, train: Rows, test: Rows, limits: Disclosure) -
     if not has_repeats(train.patients) and not has_repeats(test.patients):
         is_images_or_texts = bool(site.design.data_set)
         is_stated = site.settings.group is not None or site.settings.one_row_per_patient
-        if is_images_or_texts or not is_stated:
-            return None
-        return 0
+        return 0 if is_stated and not is_images_or_texts else None
     few_patients = max(limits.min_cell, MIN_CELL)  # the site's limit, but at least the default one
     most = 1.0
     for cells, patients in _reported_groupings(site, train, test, limits):

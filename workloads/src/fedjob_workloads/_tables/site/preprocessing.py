@@ -111,10 +111,8 @@ def substitutions(table: Table, preparation: Preparation, *, fills: bool = True)
     for feature in preparation.inputs:
         column = table.columns[feature.key]
         filler = f"the mean, {feature.mean:.4g}" if feature.levels is None else repr(feature.usual)
-        if fills and not preparation.is_raw:
-            missing = int(gaps(column).sum())
-            if missing:
-                yield f"column {column.name!r}: {missing} of {table.rows} cells are missing, and count as {filler}"
+        if fills and not preparation.is_raw and (missing := int(gaps(column).sum())):
+            yield f"column {column.name!r}: {missing} of {table.rows} cells are missing, and count as {filler}"
         known = feature.levels
         if not known:
             continue

@@ -155,10 +155,8 @@ class TableSource:
     def _corrected_kinds(self, preparation: Preparation) -> Wanted | None:
         """Return the kinds for a second reading, if the first took an input for identifiers, dates or text."""
         columns = self.site.train.table.columns
-        for feature in preparation.inputs:
-            if feature.key in columns and columns[feature.key].kind in UNUSABLE:
-                return wanted_by(preparation)
-        return None
+        kinds = {columns[feature.key].kind for feature in preparation.inputs if feature.key in columns}
+        return wanted_by(preparation) if kinds & UNUSABLE else None
 
     def _read(self, kinds: Wanted | None) -> SiteTable:
         return self.table_type(self.config.data, self.model_name, kinds, self.context.shared_data)

@@ -236,11 +236,9 @@ def _with_held_out_labels(label: ColumnSummary, test: Rows, question: Question, 
     unnamed = {test.label.levels[code] for code in held_out_codes}
     unnamed -= {level.key for level in label.levels}
     if names_all:
-        levels = list(label.levels)
-        for key, name in zip(test.label.levels, test.label.spellings, strict=True):
-            if key in unnamed:
-                levels.append(Level(key=key, name=name[:MAX_KEY], rows=0))
-        return label.model_copy(update={"levels": tuple(levels[:MAX_LEVELS])})
+        spelt = zip(test.label.levels, test.label.spellings, strict=True)
+        without_rows = [Level(key=key, name=name[:MAX_KEY], rows=0) for key, name in spelt if key in unnamed]
+        return label.model_copy(update={"levels": (*label.levels, *without_rows)[:MAX_LEVELS]})
     has_rare = label.has_rare or bool(unnamed)
     named_by_other_sites = question.known.get(label.key, ())
     has_unknown = label.has_unknown or not unnamed.issubset(named_by_other_sites)

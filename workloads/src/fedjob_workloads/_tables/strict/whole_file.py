@@ -50,16 +50,9 @@ class WholeFile:
 
     def telling_columns(self, offer: Offer) -> list[str]:
         """Return the columns that jobs may see and that vary. A constant one, such as an export's date, is no help."""
-        telling = []
-        for key, codes in self.cells.items():
-            is_renamed = key not in self.keys
-            is_visible = offer.shows(key) or is_renamed
-            if not is_visible:
-                continue
-            varies = (codes != codes[:1]).any()
-            if varies:
-                telling.append(key)
-        return sorted(telling)
+        renamed = self.cells.keys() - set(self.keys)
+        visible = {key: codes for key, codes in self.cells.items() if offer.shows(key) or key in renamed}
+        return sorted(key for key, codes in visible.items() if (codes != codes[:1]).any())
 
     def check_names(self, offer: Offer) -> None:
         """Raise `RefusedError` if the policy names a column that the file lacks, and so may have under a new name."""

@@ -172,7 +172,7 @@ def _distance_flags(part: ColumnSummary, total: PooledColumn) -> Iterator[tuple[
     """Yield ``far`` or ``nearly_far`` with its warning, if this site's numbers differ much from the others'."""
     mean, deviation = spread([part])
     here = Sample(part.counted, mean, deviation)
-    others = _other_sites(part, total)
+    others = _other_sites(here, total)
     is_time = rules.has_sign(part, Sign.TIME)
     if not here.deviation or not others or rules.has_two_codes(total) or rules.has_sign(part, Sign.CHECKED):
         return
@@ -185,21 +185,18 @@ def _distance_flags(part: ColumnSummary, total: PooledColumn) -> Iterator[tuple[
         yield flag, line
 
 
-def _other_sites(part: ColumnSummary, total: PooledColumn) -> Sample | None:
+def _other_sites(here: Sample, total: PooledColumn) -> Sample | None:
     """Return the numbers of the other sites; ``None`` unless they vary."""
-    mean, deviation = spread([part])
-    count = total.counted - part.counted
+    count = total.counted - here.rows
     if count <= 0:
         return None
-    offset = mean - total.mean
+    offset = here.mean - total.mean
     squares = total.counted * total.deviation**2
     # The sum of squares of all rows, less that within this site and that between this site and the others.
-    other_squares = squares - part.counted * (deviation**2 + offset**2 * total.counted / count)
+    other_squares = squares - here.rows * (here.deviation**2 + offset**2 * total.counted / count)
     other_deviation = math.sqrt(other_squares / count) if other_squares > _ROUNDING * squares else 0.0
-    if not other_deviation:
-        return None
-    other_mean = total.mean - offset * part.counted / count
-    return Sample(count, other_mean, other_deviation)
+    other_mean = total.mean - offset * here.rows / count
+    return Sample(count, other_mean, other_deviation) if other_deviation else None
 
 
 def _describe_levels(total: PooledColumn, site: str) -> str:

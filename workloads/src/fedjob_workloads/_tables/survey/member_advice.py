@@ -35,9 +35,7 @@ def with_member_advice(spec: FederatedJobSpec, survey: TableSurvey) -> TableSurv
         if parameter in JOB_PARAMETERS:
             return job_field
         policy_key = f"the site policy's data.{data_set}.{parameter}"
-        if has_only_members:
-            return policy_key
-        return f"{job_field} or, at an external client, {policy_key}"
+        return policy_key if has_only_members else f"{job_field} or, at an external client, {policy_key}"
 
     def lines(texts: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(_PARAMETER.sub(reworded, text)[:MAX_MESSAGE] for text in texts)

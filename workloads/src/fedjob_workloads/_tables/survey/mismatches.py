@@ -100,10 +100,9 @@ def _compare_inputs(findings: Findings, sites: Sequence[SurveyedSite], model: st
             # Trees take raw inputs, and promise the same model however the rows are spread over sites. That fails if
             # one site's rows alone make a column unusable, so it deserves a warning.
             is_usable_somewhere = any(part.kind in (Kind.NUMBER, Kind.CATEGORY) for part in column.values())
-            if is_usable_somewhere and model_traits(model).takes_raw_inputs:
-                findings.warnings.append(_why_left_out(column))
-            else:
-                findings.notes.append(_why_left_out(column))
+            deserves_warning = is_usable_somewhere and model_traits(model).takes_raw_inputs
+            lines = findings.warnings if deserves_warning else findings.notes
+            lines.append(_why_left_out(column))
         elif error := _column_error(sites, column, design):
             findings.errors.append(f"column {_name(column)} {error}")
         else:

@@ -47,10 +47,7 @@ def next_question(sites: Sequence[SurveyedSite]) -> Question:
             left_out.append(key)
     if sites:
         used[sites[0].summary.label.key] = [site.summary.label for site in sites]
-    known = {}
-    for key, parts in used.items():
-        if any(part.has_rare for part in parts):
-            known[key] = in_order(level_rows(parts))
+    known = {key: in_order(level_rows(parts)) for key, parts in used.items() if any(part.has_rare for part in parts)}
     return Question(left_out=tuple(left_out), known=known, has_values=needs_values(sites))
 
 

@@ -108,12 +108,11 @@ class SurveyStatistic(Statistic[Question, PooledSurvey]):
         return schema
 
     def _sites(self, summaries: Mapping[int, SiteSummary | None]) -> list[SurveyedSite]:
-        sites = []
-        for index, name in distinct_names(self.site_names, summaries).items():
-            summary = summaries[index]
-            if summary:
-                sites.append(SurveyedSite(client=index, name=name, summary=_without_fingerprints(summary)))
-        return sites
+        return [
+            SurveyedSite(client=index, name=name, summary=_without_fingerprints(summary))
+            for index, name in distinct_names(self.site_names, summaries).items()
+            if (summary := summaries[index])
+        ]
 
 
 def distinct_names(site_names: Mapping[int, str], clients: Iterable[int]) -> dict[int, str]:

@@ -71,12 +71,9 @@ class TableReader:
 
         For a custom trainer, words and whole numbers are classes.
         """
-        if self._has_classes or label.kind is Kind.CATEGORY:
-            self.outcome = Outcome.CLASSES
-        elif label.key in column_keys(self.settings.numeric) or _has_fractions(label):
-            self.outcome = Outcome.VALUES
-        else:
-            self.outcome = Outcome.CLASSES
+        has_classes = self._has_classes or label.kind is Kind.CATEGORY
+        has_values = not has_classes and (label.key in column_keys(self.settings.numeric) or _has_fractions(label))
+        self.outcome = Outcome.VALUES if has_values else Outcome.CLASSES
         return table, label
 
     def _read_with_label(self) -> tuple[Table, Column]:
