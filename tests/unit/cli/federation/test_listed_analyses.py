@@ -93,6 +93,21 @@ def test_an_entry_covers_the_call_with_its_arguments_and_so_does_the_entry_to_pa
 
 
 @pytest.mark.parametrize(
+    ("term", "factors"),
+    [
+        ("factor(stage > 1)", set()),
+        ("factor(stage)", {"stage"}),
+        ("factor(stage, levels = c(1, 2, 3), labels = c(1, 1, 3))", {"stage"}),
+    ],
+)
+def test_an_entry_has_the_categories_that_a_draft_declares(term, factors):
+    entry = {"formula": f"weight ~ {term}"}
+    declared = job_for(project_with(entry), **entry).config.privacy.columns
+    _, listed = ComparedStudy(StudyParameters.model_validate(entry)).inputs({"weight", "stage"})
+    assert listed == {column.name for column in declared if column.categories} == factors
+
+
+@pytest.mark.parametrize(
     ("entry", "call"),
     [
         ({"formula": "ill ~ age + sex"}, {"formula": "ILL~Sex+age", "labels": {"age": "Age"}, "units": {"age": "y"}}),

@@ -13,6 +13,7 @@ from typing_extensions import override
 from fedjob_protocol._federation.analyses import validated
 from fedjob_protocol._federation.workload import ListedStudy, Sample, WorkloadAnalyses
 from fedjob_protocol._tables.keys import name_key, value_key
+from fedjob_workloads._studies.design.factors import declared_factors
 from fedjob_workloads._studies.schemas.families import ORDINAL
 from fedjob_workloads._studies.schemas.groups import named_groups
 from fedjob_workloads._studies.schemas.needed import needed_columns
@@ -55,7 +56,7 @@ class ComparedStudy(ListedStudy):
     def inputs(self, available: Collection[str]) -> tuple[set[str], set[str]]:
         models = self.parameters.selections(available).values()
         surveyed = {key for model in models for key in model.surveyed}
-        return surveyed, {key for model in models for key in _factors(model)}
+        return surveyed, {key for model in models for key in declared_factors(model)}
 
     @override
     def required(self, available: Collection[str]) -> list[frozenset[str]]:
@@ -138,11 +139,6 @@ def _terms(formula: Node) -> list[str]:
 def _conditions(subset: Node | None) -> list[str]:
     """Return the conditions that a row has to meet."""
     return sorted({condition.key for condition in functions.joined_conditions(subset)})
-
-
-def _factors(model: Selection) -> frozenset[str]:
-    calls = (node for tree in model.variables for node in tree.walk() if node.is_call(*functions.FACTORS))
-    return model.categorical | ({key for call in calls for key in call.columns} - model.plain)
 
 
 def _as_text(sent: Any) -> Any:

@@ -19,6 +19,11 @@ def factor_columns(selection: Selection) -> frozenset[str]:
     return selection.categorical.union(filter(None, keys))
 
 
+def declared_factors(selection: Selection) -> frozenset[str]:
+    """Return the columns that a model needs with their categories in ``privacy.columns``."""
+    return selection.categorical | (factor_columns(selection) - selection.plain)
+
+
 def factors_by_model(selections: Mapping[str, Selection]) -> dict[str, frozenset[str]]:
     """Return the factors of each model. A column that one only describes is a factor if it is one in any other."""
     categorical = {key for selection in selections.values() for key in selection.categorical}

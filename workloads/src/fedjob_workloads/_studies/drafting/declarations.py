@@ -13,7 +13,7 @@ from fedjob_protocol._federation.offered_values import all_values
 from fedjob_protocol._federation.units import Columns, listed_keys
 from fedjob_protocol._tables.keys import in_order, name_key
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._studies.design.factors import factor_columns
+from fedjob_workloads._studies.design.factors import declared_factors
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.catalogue.column_checks import declared_categories
@@ -50,9 +50,7 @@ def missing_declarations(study: StudyParameters, config: ClientConfig, columns: 
 
 def _stated_factors(selections: Collection[Selection], config: ClientConfig) -> set[str]:
     """Return the keys of the columns that the job makes categorical."""
-    keys = set(listed_keys(config, "categorical"))
-    for selection in selections:
-        keys |= selection.categorical | (factor_columns(selection) - selection.plain)
+    keys = set(listed_keys(config, "categorical")).union(*map(declared_factors, selections))
     reference_levels = config.data.parameters.get("reference")
     if isinstance(reference_levels, dict):
         keys |= {name_key(name) for name in reference_levels}
