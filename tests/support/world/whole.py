@@ -106,8 +106,8 @@ class WholeWorld(World):
         if view is not None and self.faults.strikes(f"{role} crashed"):
             self.pods.kill(view)
 
-    def _train(self, job: Any, trainer: Any, base: Any, number: int, *others: Any) -> Any:
-        update, index = train_for(job, trainer, base, number, *others), job.config.index
+    def _train(self, job: Any, base: Any, number: int, *others: Any) -> Any:
+        update, index = train_for(job, base, number, *others), job.config.index
         if self._raises():  # at the end, when it has changed its state and its memory
             raise InjectedError
         self._trainings.add((number, index))

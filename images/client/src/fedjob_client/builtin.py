@@ -127,12 +127,7 @@ class BuiltinTrainer(Adapted):
 
     def __choose_once(self, context: ClientContext) -> None:
         """Choose the device. Further clients in this process follow the first one, without its checks and log lines."""
-
-        def choose() -> str | None:
-            _, problem = self.__choice
-            return problem
-
-        problem = context.once(("built-in device", self.__device), choose)
+        problem = context.once(("built-in device", self.__device), lambda: self.__choice[1])
         has_chosen = "_BuiltinTrainer__choice" in vars(self)  # where the cached property is stored
         if not has_chosen:
             gpu = None if problem else checked_gpu_training(self.__model, self.__train, self.dataset.num_classes)

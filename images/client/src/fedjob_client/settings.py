@@ -41,6 +41,9 @@ from fedjob_protocol._user_code.settings import ConfigWithCode, has_code
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device
 
 INDEX_VARIABLE: Final = "FEDJOB_CLIENT_INDEX"
+PER_CLIENT_VARIABLES: Final = (INDEX_VARIABLE, "FEDJOB_CLIENT_NAME")
+"""The variables that differ among the clients of one process."""
+IDENTITY_VARIABLES: Final = (*PER_CLIENT_VARIABLES, "FEDJOB_CLIENT_GROUP")
 MAX_THREADS: Final = 256
 THREAD_VARIABLES: Final = (*ONE_THREAD, "VECLIB_MAXIMUM_THREADS")
 """Numbers of threads that libraries read when they are imported. The bits of a result depend on them."""
@@ -230,11 +233,6 @@ def prepare_environment(environment: MutableMapping[str, str]) -> None:
 
 def set_identity(environment: MutableMapping[str, str], config: ClientConfig) -> None:
     """Set the client's index, name and group as environment variables for trainers."""
-    identity = {
-        INDEX_VARIABLE: str(config.index),
-        "FEDJOB_CLIENT_NAME": config.name,
-        "FEDJOB_CLIENT_GROUP": config.group,
-    }
-    for name, value in identity.items():
+    for name, value in zip(IDENTITY_VARIABLES, (str(config.index), config.name, config.group), strict=True):
         if environment.get(name) != value:  # setting one is slow, and the C library never frees the old value
             environment[name] = value

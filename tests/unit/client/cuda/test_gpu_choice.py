@@ -94,7 +94,7 @@ async def test_simple_training_reports_why_it_cannot_use_a_gpu():
     assert refused.json["detail"].startswith("GpuUnavailable: there is no NVIDIA driver")
 
 
-async def test_a_failed_gpu_ends_the_process_so_that_its_successor_gets_a_new_context(monkeypatch, tmp_path):
+def test_a_failed_gpu_ends_the_process_so_that_its_successor_gets_a_new_context(monkeypatch, tmp_path):
     ended = []
     monkeypatch.setenv("FEDJOB_TERMINATION_LOG", str(tmp_path / "termination"))
     monkeypatch.setattr("fedjob_client._tasks.trainer_thread.exit_now", ended.append)
@@ -102,7 +102,7 @@ async def test_a_failed_gpu_ends_the_process_so_that_its_successor_gets_a_new_co
     def train():
         raise GpuFailedError("training on the GPU: a kernel failed while it ran (CUDA error 719)")
 
-    await Worker().call_trainer(train, "round 3")
+    Worker().guarded(train, "round 3")
     assert ended == [1]
     assert '"reason":"GpuFailed"' in (tmp_path / "termination").read_text()
 

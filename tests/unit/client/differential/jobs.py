@@ -64,7 +64,7 @@ def base_of(job: Loaded) -> LoadedModel:
 
 def train_once(job: Loaded, base: LoadedModel | None = None, **training: Any) -> EncodedUpdate:
     task = TrainTask(config=training, must_read=TRAINING_FIELDS)
-    return train_for(job, job.trainer, base or base_of(job), 1, task, TrainingProgress())
+    return train_for(job, base or base_of(job), 1, task, TrainingProgress())
 
 
 def arrays_of(update: EncodedUpdate) -> dict[str, np.ndarray]:

@@ -56,9 +56,7 @@ def updates(config, folder, *, must_read=(), **training):
     base = LoadedModel(digest="", round=0, params={"w": np.zeros(1)})
 
     def train(number):
-        return job.call(
-            0, lambda _: train_for(job, job.trainer, base, number, task, TrainingProgress()), step=(number, 0)
-        )
+        return job.call(0, lambda _: train_for(job, base, number, task, TrainingProgress()), step=(number, 0))
 
     return [train(number) for number in (1, 2, 3)]
 

@@ -88,7 +88,7 @@ def test_an_unsupported_job_is_refused_at_its_start_and_in_each_task(tmp_path, c
     with pytest.raises(UnsupportedError, match=words):
         train_once(job, LoadedModel(digest=DIGEST, round=0, params={}))
     with pytest.raises(UnsupportedError, match=words):
-        initial_for(job, job.trainer, None, StepTask(job_uid="job-1", round=0, clients=(0,), destination=DESTINATION))
+        initial_for(job, None, StepTask(job_uid="job-1", round=0, clients=(0,), destination=DESTINATION))
 
 
 @pytest.mark.parametrize(("value", "expected"), [("0.01", 0.01), ("1e30", 0.5), ("1e300", 0), ("nan", 0)])
@@ -159,7 +159,7 @@ def test_a_model_of_a_table_cannot_ask_about_other_classes_or_columns(tmp_path, 
     for task in (
         lambda: train_once(job, model),
         lambda: evaluate(job, model, a_site(tmp_path)),
-        lambda: initial_for(job, job.trainer, None, init),
+        lambda: initial_for(job, None, init),
     ):
         with pytest.raises(RefusedError, match=r"^require\.recordPrivacy: "):
             task()

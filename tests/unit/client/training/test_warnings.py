@@ -54,7 +54,7 @@ def test_a_report_names_unread_settings_and_an_update_of_zeros(reads, tmp_path):
     def report(job):
         task = TrainTask.model_construct(config=TrainingConfig(epochs=2, proximal_mu=1, parameters={"reads": reads}))
         base = LoadedModel(digest="", round=0, params=job.trainer.init(0))
-        return train_for(job, job.trainer, base, 1, task, TrainingProgress()).report
+        return train_for(job, base, 1, task, TrainingProgress()).report
 
     with mock.patch.dict(os.environ):
         host = HostedClients(a_host_config(Reader), Settings(state_dir=tmp_path))

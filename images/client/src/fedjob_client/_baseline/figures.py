@@ -29,7 +29,6 @@ from fedjob_protocol._records.local_baseline import (
     MAX_ROC_STEPS,
     ComparedMetric,
     Confusions,
-    Interval,
     Roc,
     Rocs,
     coarsened,
@@ -80,13 +79,12 @@ def compared_metrics(
     compared = {}
     for name in names[:MAX_COMPARED_METRICS]:
         intervals = _intervals(name, federated, alone, groups) if _are_paired(federated, alone) else Intervals()
-        first, second, difference = intervals
         compared[name] = ComparedMetric(
             federated=federated.metrics[name],
             alone=alone.metrics[name],
-            federated_interval=first,
-            alone_interval=second,
-            difference_interval=difference,
+            federated_interval=intervals.first,
+            alone_interval=intervals.second,
+            difference_interval=intervals.difference,
         )
     return compared
 
@@ -128,17 +126,7 @@ def _intervals(name: str, federated: Evaluated, alone: Evaluated, groups: Array 
     are_shares = bool(np.isin(first, (0, 1)).all() and np.isin(second, (0, 1)).all())
     if are_shares and groups is None and one.weights is None:
         return of_shares(first == 1, second == 1)
-    intervals = of_means(first, second, one.weights, groups)
-    if name == "accuracy":
-        return Intervals(*map(_at_most_one, intervals))
-    return intervals
-
-
-def _at_most_one(interval: Interval | None) -> Interval | None:
-    if interval is None:
-        return None
-    low, high = interval
-    return low, min(high, 1)
+    return of_means(first, second, one.weights, groups, high=1 if name == "accuracy" else math.inf)
 
 
 def _has_auc(model: Evaluated) -> bool:

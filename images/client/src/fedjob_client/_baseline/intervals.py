@@ -54,11 +54,14 @@ def _wilson(hits: Array) -> Interval | None:
     return _around((count + z * z / 2) / (size + z * z), margin / (size + z * z), low=0, high=1)
 
 
-def of_means(first: Array, second: Array, weights: Array | None = None, groups: Array | None = None) -> Intervals:
+def of_means(
+    first: Array, second: Array, weights: Array | None = None, groups: Array | None = None, high: float = math.inf
+) -> Intervals:
     """Return Student's intervals for two means, of values that may have weights and depend on each other in groups.
 
     The variance is that of a ratio of the groups' sums (Cochran, "Sampling Techniques", 1977, section 6.4). Losses are
     skewed, so an interval is extended on the side where that of Hall, J. R. Stat. Soc. B 54, 1992, reaches further.
+    None ends above ``high``.
     """
     weights = np.ones(len(first)) if weights is None else weights
     if groups is None:
@@ -82,7 +85,7 @@ def of_means(first: Array, second: Array, weights: Array | None = None, groups: 
         skew = float(((residuals / spread) ** 3).sum())
         below = max(critical, abs(_unskewed(critical, skew)))
         above = max(critical, abs(_unskewed(-critical, skew)))
-        return max(mean - below * error, low), mean + above * error
+        return max(mean - below * error, low), min(mean + above * error, high)
 
     low = 0 if min(first.min(), second.min()) >= 0 else -math.inf
     return Intervals(interval(first, low), interval(second, low), interval(first.astype(float) - second))

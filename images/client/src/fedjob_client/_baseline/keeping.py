@@ -43,7 +43,5 @@ def _class_names(job: Loaded, model: LoadedModel) -> tuple[str, ...]:
     if model.preparation is None:
         return ()
     listed = job.config.data.parameters.get("classes")
-    spellings = {}
-    if isinstance(listed, list | tuple):
-        spellings = {value_key(name): str(name) for name in listed}
+    spellings = {value_key(name): str(name) for name in listed} if isinstance(listed, list | tuple) else {}
     return tuple(spellings.get(key, key) for key in model.preparation.classes)

@@ -9,8 +9,8 @@ training. ``base`` is the federated model from which round ``number`` starts.
 
 import logging
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -69,8 +69,14 @@ def train_alone(
             comparison stays here, also if the model cannot be read or stored, or the GPU fails.
     """
     models = lone_models(job)
+    config = TrainConfig(
+        **dict(task.config) | {"proximal_mu": 0.0},  # FedProx has no global model to stay close to here
+        round=number,
+        on_epoch=lambda *_: check_cancelled(),
+        check_cancelled=check_cancelled,
+    )
     try:
-        _train_and_store(job, models, base, number, task, check_cancelled)
+        _train_and_store(job, models, base, task, config)
     except (Cancelled, _SharedStateError):
         raise
     except (Exception, SystemExit) as error:
@@ -83,24 +89,12 @@ def train_alone(
             models.store(number, _failure(number, error), task.best_round)
 
 
-def _train_and_store(
-    job: Loaded,
-    models: LoneModels,
-    base: LoadedModel,
-    number: int,
-    task: TrainTask,
-    check_cancelled: Callable[[], None],
-) -> None:
+def _train_and_store(job: Loaded, models: LoneModels, base: LoadedModel, task: TrainTask, config: TrainConfig) -> None:
+    number = config.round
     began = time.perf_counter()
     before = models.latest(before=number)
     if before and before.problem:
         return
-    config = TrainConfig(
-        **dict(task.config) | {"proximal_mu": 0.0},  # FedProx has no global model to stay close to here
-        round=number,
-        on_epoch=lambda *_: check_cancelled(),
-        check_cancelled=check_cancelled,
-    )
     try:
         after = before or _initial_model(job, base, task)
         if after.problem is None:
@@ -139,9 +133,15 @@ def _initial_model(job: Loaded, base: LoadedModel, task: TrainTask) -> LoneModel
 def _trained(before: LoneModel, config: TrainConfig, best_round: int | None, alone: Loaded) -> LoneModel:
     if personal := personal_of(alone.trainer):
         personal.best_round = best_round
-    with _unchanged_globals(alone, is_watched=before.rounds < WATCHED_ROUNDS), alone.reseeded(config.job_seed):
+    is_watched = before.rounds < WATCHED_ROUNDS and alone.config.trainer
+    with watching_globals(own_modules(alone.config) if is_watched else []) as watched, alone.reseeded(config.job_seed):
         # `lent` copies the arrays if the trainer might change them.
         update = trained(alone.trainer, lent(alone.trainer, before.params, "train"), config)
+    if watched.changed:  # caches raise no false alarm: the federated training has come first, and has filled them
+        raise _SharedStateError(
+            f"training.localBaseline: train changes {shortened(watched.changed, 3)}, which the federated model and the "
+            "one trained alone would share; keep that in self, or remove the setting"
+        )
     config.check_cancelled()
     delta = delta_of(update, before.params)
     del update  # frees a model's worth of memory
@@ -150,19 +150,3 @@ def _trained(before: LoneModel, config: TrainConfig, best_round: int | None, alo
     if not all(map(all_finite, params.values())):
         raise NonFiniteError("the model has values that are not finite")
     return LoneModel(params=params, rounds=before.rounds + 1)
-
-
-@contextmanager
-def _unchanged_globals(job: Loaded, *, is_watched: bool) -> Iterator[None]:
-    """Refuse a training that changes global variables of the user's modules.
-
-    Caches raise no false alarm: the federated training has come first, and has filled them.
-    """
-    modules = own_modules(job.config) if is_watched and job.config.trainer else []
-    with watching_globals(modules) as training:
-        yield
-    if changed := training.changed:
-        raise _SharedStateError(
-            f"training.localBaseline: train changes {shortened(changed, 3)}, which the federated model and the one "
-            "trained alone would share; keep that in self, or remove the setting"
-        )

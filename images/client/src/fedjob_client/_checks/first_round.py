@@ -3,30 +3,32 @@
 One client answers, and the aggregator's part runs in the same process.
 """
 
+# ruff: noqa: T201 - a command that prints its results
+
 from typing import Any
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._training.simulation import run_rounds
 from fedjob_client.errors import SettingsError
-from fedjob_client.trainer import Trainer
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol._steps.loading import load
 from fedjob_protocol._steps.query_format import count_of
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
 
 
-def first_round(
-    config: ClientConfig, trainer: Trainer, preparation: Preparation | None, training: TrainingConfig
-) -> dict[str, Any]:
+def first_round(preparation: Preparation | None, training: TrainingConfig, job: Loaded) -> dict[str, Any]:
     """Run the round, and return the algorithm's name and the titles of its results."""
-    settings = config.site_algorithm
+    if job.table is not None and (trial := job.table.trial_round()):
+        print(trial.line)
+        return trial.results
+    settings = job.config.site_algorithm
     answer_sizes = list[int]()
     try:
         outcome = run_rounds(
             as_algorithm(load(settings)),
-            [trainer],
+            [job.trainer],
             preparation,
             rounds=1,
             training=training,
@@ -38,5 +40,7 @@ def first_round(
         raise SettingsError(f"{error} (`try` runs one client)") from None
     if answer_sizes:
         answers = f"the answers have {sum(answer_sizes)} integers, the largest {max(answer_sizes)}"
-        print(f"queries: {len(answer_sizes)} in round 1; {answers}")  # noqa: T201 - the output of the command
-    return {"name": settings.name, "results": [result.title for result in outcome.results]}
+        print(f"queries: {len(answer_sizes)} in round 1; {answers}")
+    titles = [result.title for result in outcome.results]
+    print(f"algorithm: {settings.name} took round 1 with this client alone; results: {', '.join(titles) or 'none'}")
+    return {"name": settings.name, "results": titles}

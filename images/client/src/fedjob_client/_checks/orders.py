@@ -55,8 +55,9 @@ class Orders:
 
         With ``watches``, the results also name the global variables that have changed.
         """
+        ascending = tuple(sorted(pair.trainings))
         with _hash_seed(self._hash_seed):
-            orders = self._train(self._context, pair, (pair.clients, pair.clients[::-1]), seconds, watches=watches)
+            orders = self._train(self._context, pair, (ascending, ascending[::-1]), seconds, watches=watches)
         self._firsts = dict(next(iter(order.outcomes.items())) for order in orders)
         return orders
 

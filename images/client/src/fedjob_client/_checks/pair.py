@@ -39,11 +39,6 @@ class Pair:
     folder: Path
     """The folder for the clients' states; the caller removes it."""
 
-    @property
-    def clients(self) -> tuple[int, ...]:
-        """Their indices, ascending."""
-        return tuple(sorted(self.trainings))
-
 
 def train_in_order(pair: Pair, clients: tuple[int, ...], *, watches: bool) -> Order:
     """Import the trainer and train some clients. ``watches`` also finds the globals that they change."""

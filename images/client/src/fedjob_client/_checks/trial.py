@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Any, Final
 from fedjob_client._checks.leaks import Verdict, judge, unknown
 from fedjob_client._checks.orders import Orders, UnfinishedError
 from fedjob_client._files.folders import import_path_in_copy, in_copy, trial_folder
-from fedjob_client._lifecycle.identity import VARIABLES
 from fedjob_client.errors import (
     ArchitectureError,
     ClientError,
@@ -31,7 +30,7 @@ from fedjob_client.errors import (
     explained,
     input_hint,
 )
-from fedjob_client.settings import prepare_environment, read_config
+from fedjob_client.settings import IDENTITY_VARIABLES, prepare_environment, read_config
 from fedjob_protocol._messages.trial import LeakCheck, TrialOptions
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.long_variables import long_variable
@@ -90,7 +89,7 @@ def _import(trainer: str, folder: str) -> int:
     from fedjob_client.trainer import load_trainer  # noqa: PLC0415
 
     first_client = ("0", "clients-0", "clients")  # index, name and group, which a trainer may read at its import
-    for name, value in zip(VARIABLES, first_client, strict=True):
+    for name, value in zip(IDENTITY_VARIABLES, first_client, strict=True):
         os.environ.setdefault(name, value)
     try:
         if is_script(trainer):

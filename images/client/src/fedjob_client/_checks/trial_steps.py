@@ -94,8 +94,6 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
         preparation = options.preparation
         if preparation is None:
             preparation = job.call(index, _survey)
-        else:
-            job.call(index, lambda _: None, preparation=preparation)  # only applies the preparation
         base: Params = {}
         digest = ""
         job.call(index, check_training, preparation=preparation)
@@ -106,7 +104,7 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
             plain.call(index, lambda _: None, preparation=preparation)  # only applies the preparation
             base, digest = _call_trainer(results, plain, training, options)
         if traits.has_site_code:  # this creates the initial model again, so the state goes back to step (0, 0)
-            work = partial(_try_algorithm, preparation, training)
+            work = partial(first_round, preparation, training)
             results["algorithm"] = job.call(index, work, step=(0, 0), preparation=preparation)
     hosting_problem = loader.hosting_problem
     if options.host and not hosting_problem:
@@ -187,16 +185,6 @@ def _check_restart(job: Loaded, base: Params, training: TrainingConfig, *, watch
         first = watched()
         with job.keeper.repeating():
             check_globals(first, watched)
-
-
-def _try_algorithm(preparation: Preparation | None, training: TrainingConfig, job: Loaded) -> dict[str, Any]:
-    if job.table is not None and (trial := job.table.trial_round()):
-        print(trial.line)
-        return trial.results
-    outcome = first_round(job.config, job.trainer, preparation, training)
-    titles = ", ".join(outcome["results"]) or "none"
-    print(f"algorithm: {outcome['name']} took round 1 with this client alone; results: {titles}")
-    return outcome
 
 
 def _survey(job: Loaded) -> Preparation | None:

@@ -237,11 +237,8 @@ def _frozen(model: Any) -> Iterator[Any]:
 
 def _samples(model: Any) -> list[object]:
     """Hash a few evenly spaced values of each frozen parameter."""
-    digests: list[object] = []
-    for parameter in _frozen(model):
-        stride = parameter.numel() // SAMPLES + 1
-        digests.append(array_digest(parameter.detach().reshape(-1)[::stride]))
-    return digests
+    flattened = (parameter.detach().reshape(-1) for parameter in _frozen(model))
+    return [array_digest(values[:: len(values) // SAMPLES + 1]) for values in flattened]
 
 
 def _is_unchanged(data: Any, trainer: Any) -> bool:

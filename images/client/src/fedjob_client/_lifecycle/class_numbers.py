@@ -26,7 +26,7 @@ MAX_DEPTH: Final = 10
 MAX_DATASETS: Final = 16
 """The most data sets that one call keeps in memory: a loop may create a new one for each epoch."""
 
-_WATCHER: Final = ContextVar[tuple[Moment, Callable[[Any], None]] | None]("watcher of loaders", default=None)
+_WATCHER: Final = ContextVar[Mapping[Moment, Callable[[Any], None]]]("watcher of loaders")
 
 
 @contextmanager
@@ -36,7 +36,6 @@ def watching_loaders(moment: Moment) -> Iterator[list[Any]]:
     A loop may create its loader anywhere, and asking the trainer for another one could change its results.
     """
     datasets: list[Any] = []
-    noted: set[int] = set()
     last: Any = None
 
     def note(loader: Any) -> None:
@@ -45,14 +44,13 @@ def watching_loaders(moment: Moment) -> Iterator[list[Any]]:
         if dataset is last:  # a loop may begin its loader anew for each batch
             return
         last = dataset
-        if len(datasets) < MAX_DATASETS and id(dataset) not in noted and _numbered_parts(dataset):
-            noted.add(id(dataset))
+        if len(datasets) < MAX_DATASETS and id(dataset) not in map(id, datasets) and _numbered_parts(dataset):
             datasets.append(dataset)
 
     loader_class = getattr(sys.modules.get("torch.utils.data"), "DataLoader", None)  # without importing PyTorch
     if loader_class:
         _observe(loader_class)
-    token = _WATCHER.set((moment, note))
+    token = _WATCHER.set({moment: note})
     try:
         yield datasets
     finally:
@@ -72,13 +70,7 @@ def as_classes(value: Any) -> Classes | None:
 
 def classes_in(dataset: Any) -> list[tuple[Any, Classes]]:
     """Return the ``class_to_idx`` of each part of a data set, and the numbers that its labels really have."""
-    numberings = []
-    for part in _numbered_parts(dataset):
-        declared = part.class_to_idx
-        actual = _transformed(part)
-        if actual:
-            numberings.append((declared, actual))
-    return numberings
+    return [(part.class_to_idx, actual) for part in _numbered_parts(dataset) if (actual := _transformed(part))]
 
 
 def is_of_a_dataset(declared: Any, trainer: Any) -> bool:
@@ -96,11 +88,8 @@ def _observe(loader_class: Any) -> None:
         @wraps(method)
         def call(loader: Any, *arguments: Any, **named: Any) -> Any:
             result = method(loader, *arguments, **named)
-            watcher = _WATCHER.get()
-            if watcher is not None:
-                watched_moment, note = watcher
-                if watched_moment == moment:
-                    note(loader)
+            if note := _WATCHER.get({}).get(moment):
+                note(loader)
             return result
 
         return call

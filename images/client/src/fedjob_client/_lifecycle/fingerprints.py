@@ -122,10 +122,7 @@ class Snapshot:
 
     def shared_objects(self) -> list[Any]:
         """Return those of the `objects` that belong to the process."""
-        shared = []
-        for fingerprint in self.prints.values():
-            shared += [fingerprint.objects[position] for position in fingerprint.shared]
-        return shared
+        return [each.objects[position] for each in self.prints.values() for position in each.shared]
 
     def _walk(self, name: str, value: Any) -> Fingerprint:
         """Hash one attribute, depth first and without recursion."""

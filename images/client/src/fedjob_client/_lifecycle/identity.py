@@ -8,13 +8,9 @@ and refuses to run several clients with such a module.
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any
 
-from fedjob_client.settings import INDEX_VARIABLE
-
-PER_CLIENT_VARIABLES: Final = (INDEX_VARIABLE, "FEDJOB_CLIENT_NAME")
-"""The variables that differ among the clients of one process."""
-VARIABLES: Final = (*PER_CLIENT_VARIABLES, "FEDJOB_CLIENT_GROUP")
+from fedjob_client.settings import IDENTITY_VARIABLES, PER_CLIENT_VARIABLES
 
 
 class _NameFromLoop(str):
@@ -31,12 +27,12 @@ def identity_reads() -> Iterator[dict[str, str]]:
 
     class WatchedEnvironment(original):  # type: ignore[misc]
         def __iter__(self) -> Iterator[str]:
-            return (_NameFromLoop(name) if name in VARIABLES else name for name in super().__iter__())
+            return (_NameFromLoop(name) if name in IDENTITY_VARIABLES else name for name in super().__iter__())
 
         def __getitem__(self, name: str) -> str:
             value: str = super().__getitem__(name)
             is_asked_by_name = not isinstance(name, _NameFromLoop)
-            if name in VARIABLES and is_asked_by_name:
+            if name in IDENTITY_VARIABLES and is_asked_by_name:
                 reads[name] = value
             return value
 

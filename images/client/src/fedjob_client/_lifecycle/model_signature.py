@@ -116,12 +116,8 @@ class MeaningTracker:
         A ``class_to_idx`` of the trainer overrides them. One that is merely taken from a data set, as in
         ``self.class_to_idx = folder.class_to_idx``, counts only if the step has shown no numbering.
         """
-        loaders: list[list[Classes]] = []
-        dataset_mappings = []
-        for dataset in datasets:
-            if parts := classes_in(dataset):
-                dataset_mappings += [mapping for mapping, _ in parts]
-                loaders.append([numbering for _, numbering in parts])
+        parts_by_loader = list(map(classes_in, datasets))
+        loaders = [[numbering for _, numbering in parts] for parts in parts_by_loader]
         if script := script_of(trainer):  # its loaders are in another process
             loaders += script.observed.numberings
         numberings = _related_numberings(loaders)
@@ -130,7 +126,7 @@ class MeaningTracker:
         trainer_mapping = getattr(inner, "class_to_idx", None)
         declared = as_classes(trainer_mapping)
         if declared is not None and not self._is_from_dataset:
-            is_from_loader = any(mapping is trainer_mapping for mapping in dataset_mappings)
+            is_from_loader = any(mapping is trainer_mapping for parts in parts_by_loader for mapping, _ in parts)
             self._is_from_dataset = is_from_loader or is_of_a_dataset(trainer_mapping, inner)
         is_explicit = declared is not None and not self._is_from_dataset
         if declared is not None and (is_explicit or not numberings):
@@ -184,11 +180,8 @@ def _related_numberings(loaders: Sequence[Sequence[Classes]]) -> list[Classes]:
     """
     names_by_loader = [set[str]().union(*numberings) for numberings in loaders]
     main_names = max(names_by_loader, key=len, default=set())
-    related: list[Classes] = []
-    for names, numberings in zip(names_by_loader, loaders, strict=True):
-        if names & main_names:
-            related += numberings
-    return related
+    related = (loader for names, loader in zip(names_by_loader, loaders, strict=True) if names & main_names)
+    return [numbering for loader in related for numbering in loader]
 
 
 def _ask_for_held_out(trainer: Any) -> None:

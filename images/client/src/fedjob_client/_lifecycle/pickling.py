@@ -19,6 +19,7 @@ import random
 import secrets
 import sys
 from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import partial
 from itertools import pairwise
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -129,7 +130,7 @@ def unpickled(
 
     ``renamed`` has the current names of attributes to which the data refer by those of an earlier release.
     """
-    unpickler = _StateUnpickler(io.BytesIO(data), fresh, renamed, move)
+    unpickler = _MovingUnpickler(io.BytesIO(data), move, partial(_resolved, fresh, renamed))
     values = {name: unpickler.load() for name in names}
     upgrade_objects(_created_by(unpickler))
     return values
@@ -207,16 +208,10 @@ def _check_separate(arrays: list[tuple[str, Any]], named: dict[str, Any]) -> Non
             begin, end = _span(array)
             spans.append(_MemorySpan(begin, end, is_stored=id(array) in stored, attribute=name))
     for lower, upper in pairwise(sorted(spans)):
-        if upper.begin >= lower.end:
-            continue
-        if lower.is_stored:
-            raise _overlap_error(lower.attribute, upper.attribute)
-        if upper.is_stored:
-            raise _overlap_error(upper.attribute, lower.attribute)
-
-
-def _overlap_error(stored: str, other: str) -> NotStorableError:
-    return NotStorableError(f"{stored} has an array that shares memory with one of {other}", "keep a copy")
+        if upper.begin < lower.end and (lower.is_stored or upper.is_stored):
+            view, other = (lower, upper) if lower.is_stored else (upper, lower)
+            problem = f"{view.attribute} has an array that shares memory with one of {other.attribute}"
+            raise NotStorableError(problem, "keep a copy")
 
 
 def _span(item: Any) -> tuple[int, int]:
@@ -337,23 +332,15 @@ class _MovingUnpickler(pickle.Unpickler):
         return self._move.stand_in(module, name, super().find_class(current_module(module), name))
 
 
-class _StateUnpickler(_MovingUnpickler):
-    """Resolves references to the objects of a new trainer."""
-
-    def __init__(self, stream: io.BytesIO, fresh: Snapshot, renamed: Mapping[str, str], move: Move | None) -> None:
-        super().__init__(stream, move)
-        self._fresh = fresh
-        self._renamed = renamed
-
-    @override
-    def persistent_load(self, pid: Any) -> Any:
-        if isinstance(pid, str):
-            return self._fresh.attributes.named[pid]
-        stored_name, position, kind = pid
-        name = self._renamed.get(stored_name, stored_name)
-        objects: list[Any] = []
-        if fingerprint := self._fresh.prints.get(name):
-            objects = fingerprint.texts if kind in ("str", "bytes") else fingerprint.objects
-        if position >= len(objects) or type(objects[position]).__qualname__ != kind:
-            raise pickle.UnpicklingError(f"the constructor no longer puts the same {kind} into {name}")
-        return objects[position]
+def _resolved(fresh: Snapshot, renamed: Mapping[str, str], reference: Reference) -> Any:
+    """Return the object of a new trainer that a reference names."""
+    if isinstance(reference, str):
+        return fresh.attributes.named[reference]
+    stored_name, position, kind = reference
+    name = renamed.get(stored_name, stored_name)
+    objects: list[Any] = []
+    if fingerprint := fresh.prints.get(name):
+        objects = fingerprint.texts if kind in ("str", "bytes") else fingerprint.objects
+    if position >= len(objects) or type(objects[position]).__qualname__ != kind:
+        raise pickle.UnpicklingError(f"the constructor no longer puts the same {kind} into {name}")
+    return objects[position]

@@ -145,10 +145,7 @@ def _cached_results(function: Any) -> Iterator[Any]:
     for referent in gc.get_referents(function):
         results = referent.values() if type(referent) is dict else (referent,)
         for result in results:
-            if type(result) is tuple:
-                yield from result
-            else:
-                yield result
+            yield from result if type(result) is tuple else [result]
 
 
 def _arrays_within(objects: list[Any], skipped: tuple[type, ...]) -> Iterator[Any]:

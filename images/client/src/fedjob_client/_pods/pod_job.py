@@ -85,7 +85,8 @@ class PodJob:
         self._charge = charge
         self._site = SitePolicy()
         self._loaded: Loaded | None = None
-        self._facts: PodFacts | None = None
+        self.facts: PodFacts | None = None
+        """The trainer as its last successful call has left it."""
         self.bundle = bundle_file(root)
         self.arrivals = root / "_state"
         """The folder for the state's files, which come before the job."""
@@ -126,7 +127,7 @@ class PodJob:
         loaded = _PodLoader(config, settings).load(config)
         loaded.charge = self._charge
         check_support(loaded)
-        self._facts = _facts_of(loaded)
+        self.facts = _facts_of(loaded)
         self._loaded = loaded
         return Answered(Outcome())
 
@@ -150,12 +151,8 @@ class PodJob:
             columns=task.columns,
             preparation=model.preparation if model and task.round else None,
         )
-        self._facts = _facts_of(job)
+        self.facts = _facts_of(job)
         return answered
-
-    def facts(self) -> PodFacts | None:
-        """Describe the trainer as its last successful call has left it."""
-        return self._facts
 
     def _evaluate(self, job: Loaded, task: StepTask, model: LoadedModel | None, _: TrainingProgress) -> Answered:
         assert model is not None

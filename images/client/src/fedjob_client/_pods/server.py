@@ -167,7 +167,7 @@ class Server:
         if self._has_followers:
             self._await_turn()
         removed = self._state.send_changes(self._link) if self._state else ()
-        outcome = result.outcome.model_copy(update={"facts": self._job.facts(), "removed": removed})
+        outcome = result.outcome.model_copy(update={"facts": self._job.facts, "removed": removed})
         send_blocks(self._link, outcome, result.blocks)
         self._must_restart = outcome.restarts
 

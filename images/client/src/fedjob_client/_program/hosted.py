@@ -23,7 +23,6 @@ from fedjob_client._training import training
 from fedjob_client.settings import Settings
 from fedjob_protocol._messages.client_api import ClientInfo
 from fedjob_protocol._messages.host_api import ClientCount, CountRequest
-from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol.config import ClientConfig
 
 COUNTING_SECONDS: Final = 0.02
@@ -91,7 +90,7 @@ class LoadedHost:
 def _info(job: Loaded) -> ClientInfo:
     config = job.config
     identity = {"job_uid": config.job_uid, "role": config.role, "index": config.index, "name": config.name}
-    return ClientInfo.model_validate(identity | {"steps": tuple(Purpose)} | _device(job) | data_info(job))
+    return ClientInfo.model_validate(identity | _device(job) | data_info(job))
 
 
 def _device(job: Loaded) -> dict[str, object]:

@@ -185,8 +185,7 @@ class Lab:
                 answer = await service.worker.run(partial(train_simple, request, index=index, device=device))
                 self._last = answer
             service.recorder.trainings.labels(backend=answer.backend).inc()
-            accuracy = {} if answer.accuracy is None else {"accuracy": answer.accuracy}
-            service.recorder.model.values = {"loss": answer.loss, **accuracy}
+            service.recorder.model.values = answer.model_dump(include={"loss", "accuracy"}, exclude_none=True)
         except ClientError as error:
             raise Refusal(ErrorCode.UNAVAILABLE, f"{error.reason}: {error}") from error
         finally:

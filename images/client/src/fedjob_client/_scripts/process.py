@@ -1,6 +1,5 @@
 """Start the process of a script, or one for each rank of ``torchrunProcesses`` on each of its ``nodes``."""
 
-import math
 import os
 import socket
 import subprocess
@@ -13,7 +12,7 @@ from typing import Final
 from fedjob_client._nodes.leading import Plan, are_nodes_local, node_folder, start_ranks
 from fedjob_client._nodes.messages import Start, WorkerHello
 from fedjob_client._remote.children import Children
-from fedjob_client._remote.interface import Watch, unwatched
+from fedjob_client._remote.interface import Watch
 from fedjob_client._remote.variables import CLIENT_PREFIX, LOOPBACK, loopback_variables, script_variables
 from fedjob_client._scripts.messages import Launch
 from fedjob_protocol._runtime.gpu_driver import VISIBLE_VARIABLE
@@ -26,11 +25,7 @@ DESCRIPTORS: Final = ("step_pipe", "shared_memory", "shared_disk", "store_socket
 
 
 def start_script(
-    children: Children,
-    command: Sequence[str],
-    launch: Launch,
-    watch: Watch = unwatched,
-    limit_seconds: float = math.inf,
+    children: Children, command: Sequence[str], launch: Launch, watch: Watch, limit_seconds: float
 ) -> None:
     """Start a script's file with its arguments; raise `ClientError`. Watch and limit are for the wait for nodes."""
     if launch.ranks is None:

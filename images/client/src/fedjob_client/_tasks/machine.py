@@ -56,7 +56,6 @@ class Task:
     transfers_repeated: int = 0
     reason: Reason | None = None
     message: str | None = None
-    traceback: str = ""
 
     @property
     def gives_up_at(self) -> float:
@@ -146,8 +145,7 @@ def advance(task: Task, event: Event) -> Next:
         case Done():
             return _done(replace(task, failures=0), event)
         case TrainerFailed():
-            tried = replace(task, trainings=1, traceback=event.traceback)
-            return _failed(tried, event.reason, event.message), _AT_ONCE
+            return _failed(replace(task, trainings=1), event.reason, event.message), _AT_ONCE
         case TransferFailed():
             return _transfer_failed(task, event)
         case _:
@@ -285,7 +283,7 @@ def _fetch_or_train(task: Task) -> Next:
 
 
 def _begun(task: Task, state: TaskState) -> Next:
-    return replace(task, state=state, reason=None, message=None, traceback=""), _AT_ONCE
+    return replace(task, state=state, reason=None, message=None), _AT_ONCE
 
 
 def _failed(task: Task, reason: Reason, message: str) -> Task:

@@ -193,8 +193,9 @@ class QuerySession:
             return
         if self._masking is not None and header.number == 1:
             self._raise_if_failed(await self._masking.accept(header.roster or ()))
+        worker = self._turns.worker
         compute = partial(self._compute, header.number, query, data)
-        self._raise_if_failed(await self._turns.worker.call_trainer(compute, f"round {self._task.round}: query"))
+        self._raise_if_failed(await worker.run(partial(worker.guarded, compute, f"round {self._task.round}: query")))
         self._query = None
 
     def _raise_if_failed(self, outcome: Result | TrainerFailed) -> Result:

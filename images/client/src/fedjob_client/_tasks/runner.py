@@ -121,9 +121,6 @@ class Runner:
         """Return the state of the task, with the metrics of its progress that may be told."""
         task = self.task
         posted = self.posted
-        epochs = 0
-        if posted.config and not posted.config.local_steps:
-            epochs = posted.config.epochs
         answers = self.delivery.response() if self._is_directed else {}
         return StepView(
             purpose=posted.purpose,
@@ -132,7 +129,7 @@ class Runner:
             term=posted.destination.term if posted.destination else 0,
             attempt=task.attempt or 0,
             epoch=self.work.progress.epoch,
-            epochs=epochs,
+            epochs=posted.config.epochs if posted.config and not posted.config.local_steps else 0,
             metrics=dict(metrics),
             reason=task.reason,
             message=task.message,
@@ -199,10 +196,7 @@ class Runner:
         """Pass the answers and failures of some clients to the delivery."""
         self._computed.update(outcomes)
         async with self._delivery_lock:
-            answers = {}
-            for client, outcome in outcomes.items():
-                if not isinstance(outcome, TrainerFailed):
-                    answers[client], _terms = outcome
+            answers = {client: each[0] for client, each in outcomes.items() if not isinstance(each, TrainerFailed)}
             if len(answers) > 1:
                 with suppress(MemoryError, ValueError):  # adding them one by one shows whose fault it is
                     self.delivery.add_stack(answers)
@@ -274,7 +268,8 @@ class Runner:
                 return machine.Done()
         have_all_failed = len(delivery.failures) == len(self.task.clients)
         if have_all_failed:
-            return _representative(list(delivery.failures.values()))
+            # If possible, the task's failure is one that lets the next attempt retry.
+            return min(delivery.failures.values(), key=lambda each: failure_stands(each.reason, is_same_attempt=False))
         has_message = delivery.due_at < math.inf
         return machine.Done(has_more=bool(delivery.missing or delivery.unreported or has_message))
 
@@ -422,11 +417,3 @@ class Runner:
         failure = TrainerFailed(reason=Reason.DEADLINE_EXCEEDED, message=message, traceback=traceback)
         straggler = turn.client if turn.client in missing else next(iter(missing))
         await self._report(straggler, failure)
-
-
-def _representative(failures: list[TrainerFailed]) -> TrainerFailed:
-    """Choose the failure of a task whose clients have all failed: if possible, one that lets the next attempt retry."""
-    for failure in failures:
-        if not failure_stands(failure.reason, is_same_attempt=False):
-            return failure
-    return failures[0]

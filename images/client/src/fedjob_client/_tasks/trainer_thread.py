@@ -9,7 +9,6 @@ import logging
 import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import Any, NoReturn, TypeVar
 
 from fedjob_client._tasks.machine import TrainerFailed
@@ -68,10 +67,6 @@ class Worker:
             raise Refusal(ErrorCode.UNAVAILABLE, "this client is stopping") from None
         finally:
             self._waiting.discard(future)
-
-    async def call_trainer(self, function: Callable[[], Result], what: str) -> Result | TrainerFailed:
-        """Return the result of a function that calls the trainer, or a `TrainerFailed` if it raises."""
-        return await self.run(partial(self.guarded, function, what))
 
     def guarded(self, function: Callable[[], Result], what: str) -> Result | TrainerFailed:
         """Call a function. If it raises an exception, log it as a failure of the operation ``what``."""

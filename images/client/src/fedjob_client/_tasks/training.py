@@ -82,37 +82,38 @@ def check_support(job: Loaded) -> Differential | None:
     return settings
 
 
-def initial_for(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: StepTask) -> EncodedUpdate:
+def initial_for(job: Loaded, given: LoadedModel | None, task: StepTask) -> EncodedUpdate:
     """Create the initial model, perhaps from a ``given`` checkpoint, unless it would reveal the data."""
     settings = check_settings(job.config)
-    update = initial(trainer, given, task)
+    update = initial(job.trainer, given, task)
     has_custom_trainer = bool(job.config.trainer)
     if has_custom_trainer:  # its LoRA adapter has to load outside the job; a built-in model is exported whole
-        check_adapter(trainer)
+        check_adapter(job.trainer)
     if settings is not None and settings.unit is PrivacyUnit.RECORD:
-        loop_for(job.config, job.context, trainer)  # raises if DP-SGD cannot protect this trainer
-    report = update.report.model_copy(update={"meaning": job.meaning.announced(trainer)})
+        loop_for(job.config, job.context, job.trainer)  # raises if DP-SGD cannot protect this trainer
+    report = update.report.model_copy(update={"meaning": job.meaning.announced(job.trainer)})
     return replace(update, report=report)
 
 
 def train_for(
-    job: Loaded, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
+    job: Loaded, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
 ) -> EncodedUpdate:
     """Train for a round, and return the finished update. In a private job, its report tells nothing of the data."""
-    quantized_names = narrow_tensors(trainer, base.params, task.config, job.config.traits)
-    update, meaning = job.meaning.observed(trainer, lambda: _train(job, trainer, base, round_number, task, progress))
-    check_gpu_use(job.config.device, trainer)
+    quantized_names = narrow_tensors(job.trainer, base.params, task.config, job.config.traits)
+    update, meaning = job.meaning.observed(job.trainer, lambda: _train(job, base, round_number, task, progress))
+    check_gpu_use(job.config.device, job.trainer)
     complete = completion(job, base, round_number, quantized_names, meaning, task.must_read)
     return complete(update)
 
 
 def _train(
-    job: Loaded, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
+    job: Loaded, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
 ) -> EncodedUpdate:
     settings = check_settings(job.config)
     if settings is not None and settings.unit is PrivacyUnit.RECORD:  # a repetition would have other noise
-        return _train_with_noise(job, settings, trainer, base, round_number, task, progress)
+        return _train_with_noise(job, settings, base, round_number, task, progress)
     config = job.config
+    trainer = job.trainer
     if settings is None:
         check_scales(config, trainer, task.config)
     is_class = config.trainer is not None and not is_script(config.trainer)
@@ -121,7 +122,7 @@ def _train(
         if settings is None:
             update = train(trainer, base, round_number, task, progress, config, job.context, site_cache=job.site_cache)
         else:
-            update = _train_clipped(settings, trainer, base, round_number, task, progress)
+            update = _train_clipped(job, settings, base, round_number, task, progress)
     job.keeper.profile.job_rate = task.config.learning_rate if "learning_rate" in progress.reads else None
     if job.keeper.can_repeat:
         job.watched = replace(seen, digest=update.digest)
@@ -153,43 +154,32 @@ def _charge(budget: Budget, round_number: int, plan: Mechanism) -> Receipt:
 
 
 def _train_with_noise(
-    job: Loaded,
-    settings: Differential,
-    trainer: Trainer,
-    base: LoadedModel,
-    round_number: int,
-    task: TrainTask,
-    progress: TrainingProgress,
+    job: Loaded, settings: Differential, base: LoadedModel, number: int, task: TrainTask, progress: TrainingProgress
 ) -> EncodedUpdate:
     """Train with DP-SGD, for the unit ``Record``."""
-    prepare(trainer, base.preparation)
+    prepare(job.trainer, base.preparation)
     charge = job.charge or partial(_charge, budget_of(job, settings))
     receipts = list[Receipt]()
     noisy = NoisyTrainer(
-        loop_for(job.config, job.context, trainer),
+        loop_for(job.config, job.context, job.trainer),
         settings,
-        lambda plan: receipts.append(charge(round_number, plan)),
-        trainer_backend(trainer),
+        lambda plan: receipts.append(charge(number, plan)),
+        trainer_backend(job.trainer),
     )
     plain_base = replace(base, preparation=None)  # the table is prepared above, and the noisy trainer has none
-    update = train(cast("Trainer", noisy), plain_base, round_number, task, progress)
+    update = train(cast("Trainer", noisy), plain_base, number, task, progress)
     (receipt,) = receipts
     return with_receipt(update, receipt)
 
 
 def _train_clipped(
-    settings: Differential,
-    trainer: Trainer,
-    base: LoadedModel,
-    round_number: int,
-    task: TrainTask,
-    progress: TrainingProgress,
+    job: Loaded, settings: Differential, base: LoadedModel, number: int, task: TrainTask, progress: TrainingProgress
 ) -> EncodedUpdate:
     """Train as usual and clip the update, for the unit ``Client``."""
     began = time.perf_counter()
     try:
-        return clipped(without_weights(train(trainer, base, round_number, task, progress)), settings.clip_norm)
+        return clipped(without_weights(train(job.trainer, base, number, task, progress)), settings.clip_norm)
     except NonFiniteError as error:
         seconds = round(time.perf_counter() - began, 6)
-        report = TrainingReport(train_seconds=seconds, machine=hardware(trainer_backend(trainer)))
-        return zero_update(error, round_number, base.params, announced_examples(trainer) or 1, report)
+        report = TrainingReport(train_seconds=seconds, machine=hardware(trainer_backend(job.trainer)))
+        return zero_update(error, number, base.params, announced_examples(job.trainer) or 1, report)

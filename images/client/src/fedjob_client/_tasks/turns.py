@@ -118,9 +118,5 @@ class Turns:
         """Overwrite the termination log, padded with spaces. Truncating would wait for the file system's journal."""
         if self._log_descriptor is not None:
             with suppress(OSError):
-                data = text.ljust(len(BUSY_WITH) + 8).encode()
-                if hasattr(os, "pwrite"):
-                    os.pwrite(self._log_descriptor, data, 0)
-                else:  # Windows
-                    os.lseek(self._log_descriptor, 0, os.SEEK_SET)
-                    os.write(self._log_descriptor, data)
+                os.lseek(self._log_descriptor, 0, os.SEEK_SET)
+                os.write(self._log_descriptor, text.ljust(len(BUSY_WITH) + 8).encode())

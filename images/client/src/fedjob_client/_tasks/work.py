@@ -161,11 +161,11 @@ def update_for(job: Loaded, task: StepTask, model: LoadedModel | None, progress:
     """Run a job's own code for a round: create the initial model, or train."""
     if task.round == 0:
         checkpoint = model or job.model  # for model.initFrom: a fetched one, or one from a local file
-        return initial_for(job, job.trainer, checkpoint, task)
+        return initial_for(job, checkpoint, task)
     assert model is not None
     job.take_initial(model.initial)
     client_task = task.training_of(job.config.index)
-    update = train_for(job, job.trainer, model, task.round, client_task, progress)
+    update = train_for(job, model, task.round, client_task, progress)
     has_trained = progress.round == task.round  # an algorithm need not train in each round
     if job.config.baseline and has_trained:
         # The model that this client trains alone, for comparison. After the upload, the pod may be gone.

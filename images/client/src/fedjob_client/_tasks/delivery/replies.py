@@ -34,9 +34,7 @@ class Replies(Delivery):
     @property
     @override
     def due_at(self) -> float:
-        if self.unsettled and not self.missing:
-            return 0.0
-        return math.inf
+        return 0.0 if self.unsettled and not self.missing else math.inf
 
     @override
     async def _reuse(self, task: StepTask, clients: list[int]) -> None:

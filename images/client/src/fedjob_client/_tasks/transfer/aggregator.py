@@ -95,49 +95,37 @@ class Transfer(Connection):
         return await self._models.load(source, seconds=seconds, with_state=with_state, form=form)
 
     async def load_with_retries(
-        self,
-        source: ModelOrigin,
-        *,
-        seconds: float = math.inf,
-        silence_seconds: float = math.inf,
-        with_state: bool = False,
-        form: ModelForm = CHECKPOINT,
+        self, source: ModelOrigin, *, silence_seconds: float, with_state: bool = False, form: ModelForm = CHECKPOINT
     ) -> LoadedModel:
-        """Return a model; retry until one of the time limits.
+        """Return a model; retry for as long as the download makes progress.
 
         Args:
             source: The model.
-            seconds: Time limit for all tries.
             silence_seconds: Time limit for the retries after a failure. It begins anew whenever a try gets further.
             with_state: As for `load`.
             form: The same.
 
         Raises:
-            TransferError: A time limit has passed, or a retry would fail as well.
+            TransferError: The time limit has passed, or a retry would fail as well.
         """
         clock = asyncio.get_running_loop().time
-        deadline = retry_until = clock() + seconds
+        retry_until = math.inf
         most_bytes = -1
         failures = 0
         while True:
             try:
-                return await self.load(source, seconds=deadline - clock(), with_state=with_state, form=form)
+                return await self.load(source, seconds=math.inf, with_state=with_state, form=form)
             except TransferError as error:
                 kept_bytes = self._broken_download.kept_bytes if self._broken_download else 0
                 if kept_bytes > most_bytes:
                     most_bytes = kept_bytes
-                    retry_until = min(clock() + silence_seconds, deadline)
+                    retry_until = clock() + silence_seconds
                     failures = 0
                 failures += 1
                 pause = pause_seconds(failures, secrets.token_hex())
                 if not error.retryable or clock() + pause >= retry_until:
                     raise
             await asyncio.sleep(pause)
-
-    async def fetch(self, model: ModelOrigin, *, seconds: float) -> tuple[memoryview, str]:
-        """Return a model's file and its digest; verify the size and, if it is known, the digest."""
-        download = await self._download(model, seconds, CHECKPOINT)
-        return download.data, download.digest
 
     async def _download(self, model: ModelOrigin, seconds: float, form: ModelForm) -> Download:
         """Fetch a file. If this call fails or is cancelled, the next one for that file goes on."""

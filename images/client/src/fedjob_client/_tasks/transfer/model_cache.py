@@ -71,7 +71,7 @@ class ModelCache:
         if form.can_halve(model):
             model = await asyncio.to_thread(halved, model, form.halves)
         if form.is_signed and model.halves_key and model.view is None:
-            halves = model.halves or await self._halves(source, deadline - clock())
+            halves = model.halves or await self._halves(source, deadline)
             model = replace(model, view=await asyncio.to_thread(view_of, model, halves))
         lacks_state = SHARED_KEY in model.metadata and model.arrays is None  # it has one, which is not fetched yet
         if with_state and lacks_state:
@@ -125,9 +125,8 @@ class ModelCache:
         self._steps.clear()
         return steps if digest == model.digest else []
 
-    async def _halves(self, source: ModelOrigin, seconds: float) -> Halves:
+    async def _halves(self, source: ModelOrigin, deadline: float) -> Halves:
         """Return the tensors that other parties get in 16 bits."""
-        deadline = asyncio.get_running_loop().time() + seconds
         try:
             data = await self._file(source, f"{source.model_url}/halves", deadline)
             return TypeAdapter(dict[str, Literal["BF16", "F16"]]).validate_json(bytes(data))
