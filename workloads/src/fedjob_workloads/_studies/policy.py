@@ -172,9 +172,7 @@ def _in_model(name: str, objections: Iterable[Objection]) -> Iterator[Objection]
 
 def _lacking_consents(fit: Selection, consents: Consents) -> Iterator[str]:
     """Yield a refusal for each ``statistics.allow…`` that a fit needs, and the site's policy lacks."""
-    is_survival_model = fit.formula.time is not None
-    if is_survival_model:
-        yield from rules.event_time_refusals(fit.parameters, consents)
+    yield from rules.event_time_refusals(fit.parameters, consents)
     if not consents.site_estimates:
         yield from rules.site_estimate_refusals(fit)
 

@@ -4,7 +4,7 @@ A task asks for ``sent.quartiles.sum(shape, about=…)`` in place of a plain `Su
 gate, `fedjob_workloads._studies.rounds.gate`, refuses every sum that has none.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import partial
@@ -100,9 +100,4 @@ def sum_kind(needs: Need, listed: Listed, declined: str = "") -> Callable[[Wordi
 
 def lines_of(*kinds: SumKind) -> Wording:
     """Return the ``lines`` of an `Output` that consists of some kinds."""
-
-    def lines(facts: StudyAtSite) -> Iterator[str]:
-        for kind in kinds:
-            yield from kind.lines(facts)
-
-    return lines
+    return lambda facts: [line for kind in kinds for line in kind.lines(facts)]

@@ -160,10 +160,8 @@ def _compare(call: Node, left: _Operand, right: _Operand) -> Values:
         first = left.days
         second = right.days
     elif tests_equality and "Category" in (left.values.kind, right.values.kind):
-        if left.node.columns:
-            first, second = _common_codes(call, tested=left, other=right)
-        else:
-            first, second = _common_codes(call, tested=right, other=left)
+        tested, other = (left, right) if left.node.columns else (right, left)
+        first, second = _common_codes(call, tested, other)
     else:
         first = left.numbers
         second = right.numbers

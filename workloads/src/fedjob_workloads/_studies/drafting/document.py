@@ -84,12 +84,8 @@ def has_single_effect(study: StudyParameters) -> bool:
     if by is None:
         return False
     terms = study.selection(by.columns).formula.terms  # with the dot of y ~ . standing for that column
-    terms_with_by = [term for term in terms if any(by.columns & variable.columns for variable in term)]
-    variables = [variable for term in terms_with_by for variable in term]
-    if len(variables) != 1:
-        return False
-    (variable,) = variables
-    return is_form_of(variable, by)
+    variables = [variable for term in terms if any(by.columns & node.columns for node in term) for variable in term]
+    return len(variables) == 1 and is_form_of(variables[0], by)
 
 
 def _has_ordered_outcome(study: StudyParameters) -> bool:

@@ -22,7 +22,6 @@ from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.estimates import coefficient, crude_estimates, site_effects, threshold
 from fedjob_workloads._studies.paper.flow import further_flow, hides_total, row_flow
 from fedjob_workloads._studies.paper.methods import methods, omissions
-from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.passages import with_passages
 from fedjob_workloads._studies.paper.topic import Passage
 from fedjob_workloads._studies.paper.wording import Wording
@@ -61,6 +60,7 @@ def analysis(report: Paper, words: Wording, hidden: frozenset[Counts] = frozense
     min_count = report.min_cell
     names = words.names
     result = words.result
+    survival = result.survival or Survival()
     is_further = not words.settings.has_table_one
     site_sizes = {names.site(client): rows for client, rows in words.client_rows.items()}
     tiny_sites = [site for site, rows in site_sizes.items() if rows < min_count]
@@ -110,7 +110,9 @@ def analysis(report: Paper, words: Wording, hidden: frozenset[Counts] = frozense
             *_safe_survey_warnings(report.warnings, tiny_sites),
         ),
         "notes": (*map(names.text, result.notes), *_notes_on_rows_without_arm(result, arms, min_count), *report.notes),
-        **_survival_fields(result, arms, names, min_count),
+        "survival": tuple(group_curves(result, arms, names, min_count)),
+        "log_rank": survival.log_rank,
+        "proportional_hazards": tuple(map(names.test, survival.proportional_hazards)),
         **_estimate_fields(words, arms, by_site, min_count),
     }
     paper = report.model_copy(update=fields)
@@ -185,18 +187,6 @@ def _row_counts(surveyed: Sequence[Row], flow: RowFlow) -> tuple[Row, ...]:
     )
 
 
-def _survival_fields(result: StudyResult, arms: ArmTable, names: Names, min_count: int) -> dict[str, Any]:
-    survival = result.survival or Survival()
-    proportional_hazards = survival.proportional_hazards
-    if proportional_hazards:
-        proportional_hazards = tuple(map(names.test, proportional_hazards))
-    return {
-        "survival": tuple(group_curves(result, arms, names, min_count)),
-        "log_rank": survival.log_rank,
-        "proportional_hazards": proportional_hazards,
-    }
-
-
 def _estimate_fields(words: Wording, arms: ArmTable, by_site: Sequence[Variable], min_count: int) -> dict[str, Any]:
     """Return the estimates, but not those that would reveal outcomes that the two tables hide."""
     result = words.result
@@ -252,13 +242,9 @@ def _level_sizes(words: Wording, by: str) -> Mapping[str, Mapping[str, int]]:
 
 def _safe_survey_warnings(warnings: Sequence[str], tiny_sites: Sequence[str]) -> list[str]:
     """Replace the survey's warnings that describe the values of a site with few rows."""
-    kept = list(warnings)
-    affected = []
-    for site in tiny_sites:
-        prefix = f"{site}: column "
-        if any(line.startswith(prefix) for line in warnings):
-            affected.append(site)
-            kept = [line for line in kept if not line.startswith(prefix)]
+    affected = [site for site in tiny_sites if any(line.startswith(f"{site}: column ") for line in warnings)]
+    prefixes = tuple(f"{site}: column " for site in affected)
+    kept = [line for line in warnings if not line.startswith(prefixes)]
     if affected:
         kept.append(f"{', '.join(affected)}: warnings that describe only a few rows are left out; see fedjob check")
     return kept

@@ -44,10 +44,8 @@ def _with_names_of_study(variable: Variable, column: BySite, names: Names) -> Va
     """Spell the two levels of a yes-or-no column as the table by arm does."""
     if not variable.levels or not column or is_categorical(column):
         return variable
-    levels = []
-    for row, key in zip(variable.levels, (NO, YES), strict=False):
-        name = names.level(name_key(variable.name), key)
-        levels.append(row.model_copy(update={"name": name}))
+    spellings = (names.level(name_key(variable.name), key) for key in (NO, YES))
+    levels = (row.model_copy(update={"name": name}) for row, name in zip(variable.levels, spellings, strict=False))
     return variable.model_copy(update={"levels": tuple(levels)})
 
 
@@ -60,13 +58,8 @@ def _can_stand_alone(variable: Variable, column: BySite) -> bool:
 
 
 def _sites_with_revealing_mean(column: BySite, min_count: int) -> set[str]:
-    sites = set()
-    for site, summary in column.items():
-        if summary.counted:
-            mean, deviation = spread([summary], is_sample=True)
-            if tells_small_count(summary.counted, mean, deviation, min_count):
-                sites.add(site)
-    return sites
+    spreads = {site: spread([summary], is_sample=True) for site, summary in column.items() if summary.counted}
+    return {site for site, figures in spreads.items() if tells_small_count(column[site].counted, *figures, min_count)}
 
 
 def _variables_with_implied_totals(arms: ArmTable, result: StudyResult, names: Names) -> Iterator[ArmVariable]:

@@ -33,11 +33,8 @@ def group_curves(result: StudyResult, arms: ArmTable, names: Names, min_count: i
             continue
         is_size_shown = _shown_count(arms.rows, name) is not None
         events = _shown_count(arms.events, name)
-        hidden_fields = set()
-        if not is_size_shown:
-            hidden_fields.add("at_risk")
-        if events is None:
-            hidden_fields.add("events")
+        is_shown = {"at_risk": is_size_shown, "events": events is not None}
+        hidden_fields = {name for name, shown in is_shown.items() if not shown}
         points = (point.model_dump(by_alias=False, exclude=hidden_fields) for point in curve.points)
         at_risk = zip(survival.ticks, curve.at_risk, strict=False)
         yield GroupSurvival(

@@ -12,12 +12,9 @@ from fedjob_workloads._tables.formula.tree import SITE, Node
 
 def columns_of(nodes: Iterable[Node | None]) -> set[str]:
     """Return the keys of the columns that some expressions read. The site counts as one."""
-    columns: set[str] = set()
-    for node in filter(None, nodes):
-        columns |= node.columns
-        if any(part.is_constant(SITE) for part in node.walk()):
-            columns.add(SITE)
-    return columns
+    trees = list(filter(None, nodes))
+    reads_site = any(part.is_constant(SITE) for tree in trees for part in tree.walk())
+    return {key for tree in trees for key in tree.columns} | ({SITE} if reads_site else set())
 
 
 def is_fixed(variable: Node, subsets: Iterable[Node | None], *, is_binary: bool = False) -> bool:

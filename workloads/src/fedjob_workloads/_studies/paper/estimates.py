@@ -32,12 +32,8 @@ _RISKS: Final[Mapping[Link | None, Callable[[float], float]]] = {
 
 def coefficient(parts: Sequence[Part], effect: Effect, names: Names) -> Coefficient:
     """Return the estimate of a term. The intercept has no parts."""
-    level = None
-    reference = None
-    if len(parts) == 1:
-        main_effect = names.labelled(parts[0])
-        level = main_effect.level
-        reference = main_effect.reference
+    main_effect = names.labelled(parts[0]) if len(parts) == 1 else None
+    if main_effect:
         contrast = names.contrast(parts[0])
     else:
         # An interaction names just the levels, as in "b and female". A number has none, and gives "per unit".
@@ -48,8 +44,8 @@ def coefficient(parts: Sequence[Part], effect: Effect, names: Names) -> Coeffici
         column=column or None,
         contrast=contrast,
         is_spline=any(part.basis for part in parts),
-        level=level,
-        reference=reference,
+        level=main_effect.level if main_effect else None,
+        reference=main_effect.reference if main_effect else None,
         **_figures(effect, names),
     )
 

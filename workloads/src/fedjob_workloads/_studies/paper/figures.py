@@ -49,11 +49,8 @@ def _is_adjustment(term: Coefficient) -> bool:
 def _effects_by_site(report: Report) -> Iterator[Figure]:
     for number, effects in enumerate(report.site_effects or (), 1):
         sites = [(name, effect) for name, effect in effects.sites.items() if effect.estimate is not None]
-        means = []
-        if effects.common:
-            means.append(("Common effect", effects.common))
-        if effects.random:
-            means.append(("Random effects", effects.random))
+        pooled = {"Common effect": effects.common, "Random effects": effects.random}
+        means = [(name, effect) for name, effect in pooled.items() if effect]
         if sites:
             yield f"sites-{number}", forest_plot(report, "Site", sites + means, means=len(means))
 

@@ -121,14 +121,12 @@ def _table_one(words: Wording, report: Paper) -> Iterator[str]:
     if table is None or not table.variables:
         return
     numbers = [variable.numbers for variable in table.variables if variable.numbers]
-    statistics = []
-    if numbers:
-        statistics.append("mean (standard deviation)")
-    if any(row.overall.median is not None for row in numbers):
-        statistics.append("median (quartiles)")
-    if any(variable.levels for variable in table.variables):
-        statistics.append("number (percentage)")
-    *others, last = statistics
+    statistics = {
+        "mean (standard deviation)": bool(numbers),
+        "median (quartiles)": any(row.overall.median is not None for row in numbers),
+        "number (percentage)": any(variable.levels for variable in table.variables),
+    }
+    *others, last = (name for name, is_given in statistics.items() if is_given)
     listed = f"{', '.join(others)} or {last}" if others else last
     yield f"Characteristics are given as {listed}."
     if any(variable.standardised_difference is not None for variable in table.variables):

@@ -97,10 +97,9 @@ def _site_effects(report: Report) -> Iterator[Line]:
         yield from field_lines(effects, "siteEffects", effects.term)
         for site, effect in effects.sites.items():
             yield from field_lines(effect, "siteEffects", effects.term, site=site)
-        if effects.common:
-            yield from field_lines(effects.common, "siteEffects", effects.term, level="common")
-        if effects.random:
-            yield from field_lines(effects.random, "siteEffects", effects.term, level="random")
+        for level, mean in (("common", effects.common), ("random", effects.random)):
+            if mean:
+                yield from field_lines(mean, "siteEffects", effects.term, level=level)
 
 
 def _survival(report: Report) -> Iterator[Line]:

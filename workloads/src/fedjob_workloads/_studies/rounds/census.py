@@ -46,6 +46,7 @@ from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node
 from fedjob_workloads._tables.schemas import withheld
 
+_FLAGS: Final = ("partial", "dependent", "kinds", "codes", "words", "refusals", "ungrouped")
 _BLINDED: Final = -1
 _NOISE: Final = range(2**40, 2**52)
 """Far more than any number of rows, and still exact as a float."""
@@ -180,11 +181,7 @@ class Census:
             raise FormulaError(f"{empty[0]} is empty at some site, so the dot cannot stand for it; list the terms")
         variables = [frame.values[node.key] for node in self.selection.variables]
         counts = (self._counts(frame, node, levels) for node, levels in self.candidates.items())
-        kinds = []
-        for values in variables:
-            is_factor = values.kind in ("Category", "Logical")
-            is_date = values.kind == "Date"
-            kinds.append((is_factor, values.is_worded, is_date))
+        kinds = [(each.kind in ("Category", "Logical"), each.is_worded, each.kind == "Date") for each in variables]
         withholds_event_times = self.selection.formula.time is not None and not frame.consent.event_times
         withholds_quantiles = not frame.consent.quantiles
         sums = {
@@ -220,11 +217,7 @@ class Census:
         for name, count in zip(self._named_sites, totals.get("named", ()), strict=True):
             if not count:
                 raise FormulaError(f"the subset names the site {name!r}, which the job does not have; correct it")
-        flags = {
-            name: np.sign(totals[name]) for name in ("partial", "dependent", "kinds", "codes", "words", "refusals")
-        }
-        if self._has_scores:
-            flags["ungrouped"] = np.sign(totals["ungrouped"])
+        flags = {name: np.sign(total) for name, total in totals.items() if name in _FLAGS}
         if self._client_slots:
             weights = {client: int(totals["by_client"][client]) for client in weights}
         with_rows = [client for client, rows in weights.items() if rows]

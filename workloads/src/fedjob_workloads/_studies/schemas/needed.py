@@ -9,9 +9,8 @@ from fedjob_workloads._tables.formula.tree import Node
 
 def needed_columns(selection: Selection) -> tuple[str, ...]:
     """Return those of the model's variables, and those that its subset requires with ``!is.na``."""
-    subset = selection.parameters.subset
     keys = [key for node in selection.required for key in _needed_by(node)]
-    keys += [key for each in joined_conditions(subset) if drops_gaps(each) for key in each.columns] if subset else []
+    keys += [key for each in joined_conditions(selection.parameters.subset) if drops_gaps(each) for key in each.columns]
     return tuple(dict.fromkeys(keys))
 
 

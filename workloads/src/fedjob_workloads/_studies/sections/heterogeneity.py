@@ -47,9 +47,7 @@ class HeterogeneitySection(Section):
     @override
     def warnings(self) -> Iterator[str]:
         for result in self._results:
-            if not result.test or not result.i_squared:
-                continue
-            if result.test.p < ALPHA and result.i_squared >= SUBSTANTIAL:
+            if result.test and result.test.p < ALPHA and result.i_squared and result.i_squared >= SUBSTANTIAL:
                 name = term_name(result.parts)
                 problem = f"the effect of {name} differs between the sites (I² {result.i_squared:.0%})"
                 yield f"{problem}, so one estimate may not describe them all; check its codes and units at each site"
@@ -105,8 +103,5 @@ class HeterogeneitySection(Section):
             return ()
         by_site = self.view.memory(SITE_ESTIMATES)["estimates"]  # (sites, columns, figures of one estimate)
         by_column = by_site.swapaxes(0, 1).tolist()
-        results = []
-        for column, figures_by_site in zip(self._columns, by_column, strict=True):
-            effects = list(map(site_effect, self.view.sites, figures_by_site))
-            results.append(meta_analysis(column.parts, effects))
-        return tuple(results)
+        effects = (list(map(site_effect, self.view.sites, figures_by_site)) for figures_by_site in by_column)
+        return tuple(meta_analysis(column.parts, each) for column, each in zip(self._columns, effects, strict=True))

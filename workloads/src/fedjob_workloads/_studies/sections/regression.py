@@ -59,15 +59,11 @@ class RegressionSection(Section):
         """The kind of regression."""
         return model_of(self.view)
 
-    @property
-    def fit(self) -> Estimator:
-        """The task `MAIN`, once the model is ready."""
-        return self.model.estimator(self.view.design, is_robust=self.view.is_robust)
-
     @cached_property
     def estimates(self) -> Estimates:
         """The model with all terms, once `MAIN` is done."""
-        return self.model.with_degrees(self.fit.estimates(self.view.memory(MAIN)))
+        fit = self.model.estimator(self.view.design, is_robust=self.view.is_robust)
+        return self.model.with_degrees(fit.estimates(self.view.memory(MAIN)))
 
     @property
     def _is_weighted(self) -> bool:
@@ -125,15 +121,9 @@ class RegressionSection(Section):
 
         A main effect with a single column needs none, since the p value of its coefficient tests the same.
         """
-        terms = self.view.formula.terms
-        keys_by_term = [{variable.key for variable in term} for term in terms]
-        tested = []
-        for term, keys in zip(terms, keys_by_term, strict=True):
-            if any(keys < other for other in keys_by_term):  # a higher interaction contains it
-                continue
-            if len(term) > 1 or len(self._positions[term]) > 1:
-                tested.append(term)
-        return tested
+        keys = {term: {variable.key for variable in term} for term in self.view.formula.terms}
+        outside_interactions = (term for term in keys if not any(keys[term] < other for other in keys.values()))
+        return [term for term in outside_interactions if len(term) > 1 or len(self._positions[term]) > 1]
 
     @cached_property
     def _positions(self) -> dict[Term, list[int]]:
@@ -248,9 +238,7 @@ class RegressionSection(Section):
     @property
     def _null_deviance(self) -> float | None:
         null = self._estimates.get(self._fit_name([]))
-        if null is None or not null.has_converged:
-            return None
-        return null.deviance
+        return null.deviance if null and null.has_converged else None
 
     @cached_property
     def regression(self) -> Regression:

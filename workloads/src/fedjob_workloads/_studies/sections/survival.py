@@ -219,10 +219,8 @@ class SurvivalSection(Section):
             return ()
         groups = self.levels or (None,)  # None stands for all rows
         most_points = self._most_points(len(groups))
-        curves = []
-        for position, group in enumerate(groups):
-            curves.append(survival_curve(group, self.life_table.times, self.counts_of(position), most_points))
-        return tuple(curves)
+        times = self.life_table.times
+        return tuple(survival_curve(group, times, self.counts_of(at), most_points) for at, group in enumerate(groups))
 
     def counts_of(self, group: int) -> Memory:
         """Return one group's part of the life table. Clustered rows have no variance, unless the weights bring one."""

@@ -255,9 +255,7 @@ class TableOneSection(Section):
         rows, total, squares = cells
         if samples not in self._measured:  # it has only 0 and 1, so its sum counts the ones
             return Summary(missing=size - rows, counts=(rows - total, total))
-        quartiles: tuple[float, float, float] | None = None
-        if (samples, group) in self._quartiles:
-            quartiles, _is_exact = self._quartiles[samples, group]
+        quartiles, _is_exact = self._quartiles.get((samples, group), (None, False))
         return Summary(
             missing=size - rows,
             mean=total / rows if rows else None,

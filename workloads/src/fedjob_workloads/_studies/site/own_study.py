@@ -75,7 +75,7 @@ class SiteStudy:
         """Return the rows with all that earlier studies read, and each one's fits, as far as they can be computed."""
         different = {record.model_dump_json(): record for record in records}
         plans = {text: _plan(record) for text, record in different.items()}
-        read, grouping = _keys(selection for plan in plans.values() for selection in plan.values())
+        read, grouping = _keys([selection for plan in plans.values() for selection in plan.values()])
         read |= {key for record in records for condition in record.cohort for key in parts.parsed(condition).columns}
         factors = {key for record in records for key in record.factors}
         columns = self._read(read - self._columns.keys(), grouping - self._columns.keys(), factors) | self._columns
@@ -122,14 +122,10 @@ class SiteStudy:
         return found
 
 
-def _keys(selections: Iterable[Selection]) -> tuple[set[str], set[str]]:
+def _keys(selections: Collection[Selection]) -> tuple[set[str], set[str]]:
     """Return the columns whose values some models need, and those that only group their rows."""
-    read: set[str] = set()
-    grouping: set[str] = set()
-    for selection in selections:
-        read |= selection.read
-        grouping |= selection.grouping
-    return read, grouping
+    read = {key for selection in selections for key in selection.read}
+    return read, {key for selection in selections for key in selection.grouping}
 
 
 def _plan(record: StudyRecord) -> Mapping[str, Selection]:

@@ -113,10 +113,8 @@ class StrictRules:
             unit = sample.unit.removesuffix("s")
             excess = f"the model has more than {ratio:g} parameters for each {unit} of this site"
             reasons.append(f"statistics.maxParameterRatio: {excess}; use fewer terms, or raise it in the site's policy")
-        if sample.min_cell > 1:
-            problem = _small_groups(frame, model, columns_with_small_groups)
-            if problem:
-                reasons.append(f"statistics.allowSmallGroups: {problem}, {_EXCEPTION}")
+        if sample.min_cell > 1 and (problem := _small_groups(frame, model, columns_with_small_groups)):
+            reasons.append(f"statistics.allowSmallGroups: {problem}, {_EXCEPTION}")
         if reasons:
             raise RefusedError("; ".join(reasons))
 
@@ -150,8 +148,7 @@ class StrictRules:
 
     def _check_choice_of_sites(self, selection: Selection) -> None:
         """Ask for the consent also where no row is analysed, since the total without a site shows its part too."""
-        is_allowed = self.offer.allows_site_estimates
-        if omitting_sites(selection.parameters) and not is_allowed:
+        if omitting_sites(selection.parameters) and not self.offer.allows_site_estimates:
             raise RefusedError("; ".join(site_estimate_refusals(selection)))
 
     def _check_model(self, frame: Frame) -> None:
@@ -231,9 +228,7 @@ def _is_left_out(selection: Selection, columns: Mapping[str, Values]) -> bool:
 def _column_key(table: Table, column: Cell) -> str:
     """Return the key of a column that a policy gives by its name or its position."""
     key = name_key(column)
-    if key in table.keys:  # a column may be named "3"
-        return key
-    if type(column) is int and 0 <= column < len(table.keys):
+    if key not in table.keys and type(column) is int and 0 <= column < len(table.keys):  # a column may be named "3"
         return table.keys[column]
     return key
 
@@ -249,10 +244,7 @@ def _has_two_values(values: Values) -> bool:
 
 def _refuse_singling(search: Iterator[Node], sample: Sample) -> None:
     """Refuse the expressions that a search yields. The search does not run if the site allows small groups."""
-    if sample.min_cell <= 1:
-        return
-    texts = [node.text for node in search]
-    if texts:
+    if sample.min_cell > 1 and (texts := [node.text for node in search]):
         problem = f"could single out fewer than {sample.min_cell} {sample.unit}"
         remedy = "use wider groups, move a threshold inwards"
         raise RefusedError(f"statistics.allowSmallGroups: {short_names(texts)} {problem}; {remedy}, {_EXCEPTION}")

@@ -69,11 +69,8 @@ def blinded_columns(frames: Collection[Frame]) -> frozenset[str]:
     """Return the keys of the columns whose sums this site blinds."""
     if not may_blind(frames):
         return frozenset()
-    users: dict[str, list[Frame]] = {}
-    for frame in frames:
-        for key in frame.selection.surveyed:
-            users.setdefault(key, []).append(frame)
-    return frozenset(key for key, sharing in users.items() if lacks_sample(sharing))
+    keys = {key for frame in frames for key in frame.selection.surveyed}
+    return frozenset(key for key in keys if lacks_sample([each for each in frames if key in each.selection.surveyed]))
 
 
 def _lies_within(inner: Selection, outer: Selection) -> bool:

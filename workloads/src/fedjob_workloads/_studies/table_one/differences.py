@@ -18,11 +18,8 @@ from fedjob_workloads._studies.schemas.result import Summary
 
 def standardised_difference(groups: Sequence[Summary]) -> float | None:
     """Return the absolute difference; of more than two groups, its mean over all pairs."""
-    differences = []
-    for first, second in combinations(groups, 2):
-        is_category = bool(first.counts)
-        difference_of = _of_levels if is_category else _of_numbers
-        differences.append(difference_of(first, second))
+    pairs = combinations(groups, 2)
+    differences = [_of_levels(first, second) if first.counts else _of_numbers(first, second) for first, second in pairs]
     if not differences or not all(map(math.isfinite, differences)):
         return None
     return fmean(differences)
