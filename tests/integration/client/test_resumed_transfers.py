@@ -22,7 +22,6 @@ from fedjob_protocol._transfer.plan import MAX_PARALLEL
 from fedjob_protocol._transfer.upload import PIECE_BYTES
 from fedjob_protocol.aggregator_api import TrainingReport
 from tests.support.cutting_proxy import cutting_proxy
-from tests.support.model_downloads import downloaded
 from tests.support.nginx import needs_nginx, nginx
 from tests.support.outside import hand_started
 from tests.support.runs import live_run, manifest, write_manifest
@@ -89,7 +88,7 @@ async def test_a_cut_costs_at_most_a_piece(tmp_path, update, way):
         up, down = site.link.up, site.link.down
         up.cuts, down.cuts = ([3 * MB, 7 * MB, 11 * MB, 15 * MB, 19 * MB] for _ in range(2))
         model = await deliver(site, update)
-        assert (await downloaded(site.transfer, model)).digest == model.digest
+        assert (await site.transfer.fetch(model, seconds=WAIT_SECONDS))[1] == model.digest
     assert not up.cuts
     assert not down.cuts
     assert max(up.passed_bytes, down.passed_bytes) < update.size + 5 * MB
@@ -151,8 +150,8 @@ async def test_transfers_pass_a_proxy_that_changes_them(tmp_path, update, rules)
     async with connected(tmp_path, "nginx-hub", rules) as site:
         await there_and_back(site, update)
         assert site.link.down.passed_bytes < 1.1 * update.size
-        download = await downloaded(site.transfer, MODEL)  # without a digest
-        assert download.data == await site.api.get("/v1/models/0")
+        data, _ = await site.transfer.fetch(MODEL, seconds=WAIT_SECONDS)  # without a digest
+        assert data == await site.api.get("/v1/models/0")
 
 
 @pytest.mark.parametrize("status", [403, 502])
@@ -169,7 +168,7 @@ async def test_a_download_passes_a_limit_on_answers_and_tells_its_progress(statu
 
     async with RawTestServer(answer) as server, open_session(None) as session:
         transfer = Transfer(session, job_uid=JOB, roots=[str(server.make_url(""))])
-        assert (await downloaded(transfer, MODEL)).data == content
+        assert (await transfer.fetch(MODEL, seconds=WAIT_SECONDS))[0] == content
     assert told[0] == TransferProgress(way="down", done=0, total=0, retries=0)
     assert (told[-1].total, told[-1].retries >= 2, told[-1].done > 0) == (len(content), True, True)
 
@@ -186,7 +185,7 @@ async def test_kept_bytes_cannot_be_replaced_after_they_were_hashed():
     model = MODEL.model_copy(update={"digest": f"sha256:{hashlib.sha256(content).hexdigest()}"})
     async with RawTestServer(answer) as server, open_session(None) as session:
         transfer = Transfer(session, job_uid=JOB, roots=[str(server.make_url(""))])
-        assert (await downloaded(transfer, model)).data == content
+        assert (await transfer.fetch(model, seconds=WAIT_SECONDS))[0] == content
 
 
 async def test_transfers_go_on_after_an_outage(tmp_path, update):
@@ -198,9 +197,9 @@ async def test_transfers_go_on_after_an_outage(tmp_path, update):
         link.is_down, before = False, link.up.passed_bytes
         model = await deliver(site, update)
         with pytest.raises(TransferError):
-            await downloaded(site.transfer, model)
+            await site.transfer.fetch(model, seconds=WAIT_SECONDS)
         link.is_down = False
-        await downloaded(site.transfer, model)
+        await site.transfer.fetch(model, seconds=WAIT_SECONDS)
     assert link.up.passed_bytes < update.size + MAX_PARALLEL * MB
     assert link.down.passed_bytes < update.size + MB
     assert site.lines[-1][0] >= before, "the resumption has its line"
@@ -361,9 +360,9 @@ async def test_a_download_never_joins_parts_that_do_not_belong_together(status, 
         transfer = Transfer(session, job_uid=JOB, roots=[str(server.make_url(""))])
         if part == "start":
             with pytest.raises(TransferError, match="another part"):
-                await downloaded(transfer, MODEL)
+                await transfer.fetch(MODEL, seconds=WAIT_SECONDS)
             status = 200
-        assert (await downloaded(transfer, MODEL)).data == b"new"
+        assert (await transfer.fetch(MODEL, seconds=WAIT_SECONDS))[0] == b"new"
     assert ranges[1]
 
 

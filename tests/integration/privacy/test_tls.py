@@ -38,7 +38,6 @@ from fedjob_protocol.aggregator_api import TrainingReport
 from tests.support.aggregators import JOB, aggregator, base_of, model
 from tests.support.builders import pod
 from tests.support.cluster.jobs import a_job
-from tests.support.model_downloads import downloaded
 from tests.support.runs import environment, fedjob, live_run, write_manifest
 from tests.support.served import served
 from tests.support.waiting import WAIT_SECONDS, wait_until
@@ -196,7 +195,7 @@ async def test_pods_send_nothing_to_a_plain_server(tmp_path):
             transfer = Transfer(session, job_uid=JOB)
             for unsafe in ({}, {"authority": THEIRS}):
                 with pytest.raises(TransferError, match="is not encrypted"):
-                    await downloaded(transfer, origin.model_copy(update=unsafe))
+                    await transfer.fetch(origin.model_copy(update=unsafe), seconds=WAIT_SECONDS)
 
 
 async def test_a_client_serves_as_itself_only():
@@ -245,7 +244,7 @@ async def test_large_uploads_arrive_whole_also_after_a_refused_one(tmp_path, sta
 
             token = credential(aggregator_key(KEY), "model/2")
             origin = ModelOrigin(model_url=f"{root}/v1/models/2", digest=base["digest"], token=token, authority=OURS)
-            data = (await downloaded(Transfer(of_plain_job, job_uid="other"), origin)).data
+            data, _ = await Transfer(of_plain_job, job_uid="other").fetch(origin, seconds=WAIT_SECONDS)
     np.testing.assert_array_equal(decode(data)[0]["w"], 3 * values)
 
 

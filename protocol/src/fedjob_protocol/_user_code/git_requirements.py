@@ -22,7 +22,6 @@ from fedjob_protocol._user_code.bundle import PACKAGES_FOLDER
 from fedjob_protocol._user_code.errors import CodeError
 from fedjob_protocol._user_code.git import commit_before, fetch_revision
 from fedjob_protocol._user_code.git_access import GitAccess, pod_access
-from fedjob_protocol._user_code.preparation import Recipe
 from fedjob_protocol._user_code.requirement_lines import Direct
 from fedjob_protocol._user_code.requirements import read_listed
 from fedjob_protocol._user_code.sources import COMMIT_PATTERN
@@ -46,38 +45,41 @@ class FetchedRequirement:
     left_out: list[str]
 
 
-def fetch_git_requirements(files: Path, recipe: Recipe, scratch: Path) -> None:
+def fetch_git_requirements(
+    files: Path, requirements: str, *, code_url: str | None, secret: Path | None, scratch: Path, pins: str | None = None
+) -> None:
     """Fetch each repository that the requirements name.
 
     Args:
         files: The folder of the code. If it is from Git, its files have the time of the commit.
-        recipe: One with requirements. Only the server of its own repository gets the Secret.
+        requirements: The value of ``code.requirements``.
+        code_url: The repository of the code. Only its server gets the Secret.
+        secret: The folder with the keys of the Secret.
         scratch: A folder that no other container can read.
+        pins: An earlier lock of the job, whose commits are kept.
 
     Raises:
         CodeError: The requirements are invalid, or a repository cannot be fetched.
     """
-    assert recipe.requirements is not None
     shutil.rmtree(files / PACKAGES_FOLDER, ignore_errors=True)
     # This container's Python may differ from the client's, for which the markers are meant.
-    listed = read_listed(files, recipe.requirements, ignores_markers=True)
+    listed = read_listed(files, requirements, ignores_markers=True)
     (files / PACKAGES_FOLDER).mkdir()
     committed = datetime.fromtimestamp((files / listed.files[0]).stat().st_mtime, UTC)
-    is_old = recipe.git is not None and utc_now() - committed > OLD_AGE
+    is_old = code_url is not None and utc_now() - committed > OLD_AGE
     if is_old:
         (files / PACKAGES_FOLDER / _DATE_FILE).write_text(committed.isoformat(), encoding="ascii")
     for package in listed.direct:
         if package.revision is None or _folder_of(files, package).exists():
             continue
-        pinned = _pinned_commit(package, recipe.pins or "")
-        is_same_server = recipe.git is not None and _server(package.location) == _server(recipe.git.url)
+        pinned = _pinned_commit(package, pins or "")
+        is_same_server = code_url is not None and _server(package.location) == _server(code_url)
         with tempfile.TemporaryDirectory(dir=scratch) as private:
             try:
-                access = pod_access(package.location, recipe.secret_folder if is_same_server else None, Path(private))
+                access = pod_access(package.location, secret if is_same_server else None, Path(private))
                 _fetch(package.location, pinned or package.revision, _folder_of(files, package), access)
             except CodeError as error:
-                is_withheld = recipe.secret and not is_same_server
-                hint = " (the Secret is only for the server of the code)" if is_withheld else ""
+                hint = "" if is_same_server or secret is None else " (the Secret is only for the server of the code)"
                 raise CodeError(error.reason, f"the requirement {package}{hint}: {error}") from None
             if is_old and not pinned and package.revision in _MOVING:
                 _fetch_earlier(package.location, package.revision, committed, _folder_of(files, package), access)

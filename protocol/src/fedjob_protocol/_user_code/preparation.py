@@ -7,7 +7,6 @@
     install  downloads it in each further pod, and unpacks it. An aggregator also keeps it on its volume.
 """
 
-from pathlib import Path
 from typing import Final
 
 from pydantic import Field
@@ -69,11 +68,6 @@ class Recipe(Answer):
     """The administrator's index, which is then the only one."""
     pins: str | None = None
     """The lock of an earlier bundle of the job, whose versions and commits stay."""
-
-    @property
-    def secret_folder(self) -> Path | None:
-        """`secret` as a path."""
-        return Path(self.secret) if self.secret else None
 
 
 class Download(Answer):

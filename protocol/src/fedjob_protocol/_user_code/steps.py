@@ -62,16 +62,28 @@ def _fetch(task: CodeTask, scratch: Path, _environment: Environment) -> None:
     if recipe.for_sites:
         notes += keep_site_files(folder / _FILES, recipe.for_sites, recipe.requirements)
     if recipe.requirements:
-        fetch_git_requirements(folder / _FILES, recipe, scratch)
+        url = recipe.git.url if recipe.git else None
+        fetch_git_requirements(
+            folder / _FILES,
+            recipe.requirements,
+            code_url=url,
+            secret=_secret(recipe),
+            scratch=scratch,
+            pins=recipe.pins,
+        )
         # The next container may have the user's own image, which needs no uv.
         shutil.copy(shutil.which(_UV) or _UV, folder / _UV)
     (folder / _NOTES).write_text("\n".join(notes), encoding="utf-8")
 
 
+def _secret(recipe: Recipe) -> Path | None:
+    return Path(recipe.secret) if recipe.secret else None
+
+
 def _fetch_commit(recipe: Recipe, files: Path, scratch: Path) -> list[str]:
     """Write the files of the commit, and return notes on those that the bundle will lack."""
     assert recipe.git is not None
-    access = pod_access(recipe.git.url, recipe.secret_folder, scratch)
+    access = pod_access(recipe.git.url, _secret(recipe), scratch)
     left_out = fetch(recipe.git, files, access)
     _log.info("fetched commit %s of %s", recipe.git.commit, recipe.git.url)
     for entry in left_out:

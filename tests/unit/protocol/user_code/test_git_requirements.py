@@ -11,7 +11,6 @@ from fedjob_protocol._user_code.errors import CodeError
 from fedjob_protocol._user_code.git import fetch
 from fedjob_protocol._user_code.git_access import OWN_ACCESS
 from fedjob_protocol._user_code.git_requirements import fetch_git_requirements, fetched_requirement
-from fedjob_protocol._user_code.preparation import Recipe
 from fedjob_protocol._user_code.requirements import read_listed
 from fedjob_protocol._user_code.sources import GitSource
 from tests.support.bundled_jobs import project
@@ -27,10 +26,8 @@ def server(tmp_path):
 
 
 def fetch_for(job, name="needs.txt", code_url=None, secret=None, pins=None):
-    source = code_url and GitSource(url=code_url, commit="0" * 40)
-    recipe = Recipe(folder=str(job.folder), git=source, secret=secret and str(secret), requirements=name, pins=pins)
     with tempfile.TemporaryDirectory() as scratch:
-        fetch_git_requirements(job.files, recipe, Path(scratch))
+        fetch_git_requirements(job.files, name, code_url=code_url, secret=secret, scratch=Path(scratch), pins=pins)
 
 
 @pytest.mark.parametrize("is_old", [False, pytest.param(True, marks=pytest.mark.slow)])

@@ -107,7 +107,8 @@ def check_minimums(strategy: Any, nodes: Nodes) -> None:
     """Refuse a strategy whose evaluation would wait for more nodes, before it trains."""
     is_standard = is_flowers(type(strategy).configure_evaluate)
     needed = getattr(strategy, "min_evaluate_nodes", 0)
-    if is_standard and getattr(strategy, "fraction_evaluate", 0) and needed > nodes.count:
+    fraction = getattr(strategy, "fraction_evaluate", 0)
+    if is_standard and fraction and needed > nodes.count:
         nodes.too_few(max(needed, strategy.min_available_nodes, strategy.min_train_nodes))
 
 

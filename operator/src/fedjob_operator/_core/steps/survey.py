@@ -154,10 +154,7 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
         question = check.question_after(survey, preparation)
         if not question:
             continue
-        omission = _omission(context, intent, check, question)
-        findings: Step | Findings = (
-            _inquire(context, current, intent, check, question) if omission is None else omission
-        )
+        findings = _run_check(context, current, intent, check, question)
         if isinstance(findings, Step):
             return findings
         survey = with_findings(survey, check.purpose, findings)
@@ -197,6 +194,16 @@ def _screen(context: Context, current: CurrentRound, intent: SurveyStatus) -> St
         transcript = counted
     message = "the analysis has more groups than the sites can count; use fewer terms or levels"
     return failed(context, context.status, Reason.REFUSED_BY_PROJECT, message)
+
+
+def _run_check(
+    context: Context, current: CurrentRound, intent: SurveyStatus, check: SurveyCheck[QuestionT], question: QuestionT
+) -> Step | Findings:
+    """Return the findings of a check or the warning that it is left out, or else the next step towards them."""
+    omission = _omission(context, intent, check, question)
+    if omission is not None:
+        return omission
+    return _inquire(context, current, intent, check, question)
 
 
 def _omission(

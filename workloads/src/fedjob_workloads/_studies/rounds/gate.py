@@ -40,6 +40,9 @@ class Gate:
         """Record what passes in the block, which computes an answer. Refuse one that has gone round the gate."""
         self._passing = None
         yield
+        self._record(step)
+
+    def _record(self, step: Step) -> None:
         if self._passing is None:
             raise DisclosureError(f"the answer in step {step} is not declared, {_DEFECT}")
         self._passed[step] = list(dict.fromkeys([*self._passed.get(step, ()), *self._passing]))

@@ -127,6 +127,11 @@ class Transfer(Connection):
                     raise
             await asyncio.sleep(pause)
 
+    async def fetch(self, model: ModelOrigin, *, seconds: float) -> tuple[memoryview, str]:
+        """Return a model's file and its digest; verify the size and, if it is known, the digest."""
+        download = await self._download(model, seconds, CHECKPOINT)
+        return download.data, download.digest
+
     async def _download(self, model: ModelOrigin, seconds: float, form: ModelForm) -> Download:
         """Fetch a file. If this call fails or is cancelled, the next one for that file goes on."""
         headers = {"Accept-Encoding": "identity", **self._token_header()}
