@@ -102,6 +102,33 @@ def test_scripts_keep_their_files_apart_across_a_stop(tmp_path, stop):
     assert_each_has_used_its_own(file.parent)
 
 
+def test_an_overwritten_input_is_named_and_can_be_restored(tmp_path):
+    file = a_project(tmp_path, trainer="caching:Client")
+    write_files(file.parent, {"caching.py": CACHING.replace("rounds-{index}.txt", "data/README")})
+
+    done = fedjob("run", file, "--dir", "run", cwd=file.parent)
+
+    assert "has overwritten its copy of data/README, and" in done.stderr
+    copies = sorted(file.parent.glob("run/client-files/*/job/data/README"))
+    assert [copy.read_text() for copy in copies] == ["12", "12"]
+    write_files(file.parent, {"data/README": "mine"})
+    copies[0].unlink()
+    fedjob("resume", "run", "--set", "spec.rounds=3", cwd=file.parent)
+    assert [copy.read_text() for copy in copies] == ["mine3", "123"]
+
+
+@pytest.mark.slow
+def test_resuming_names_the_run_that_it_takes_and_why_a_change_has_no_effect(tmp_path):
+    file = a_project(tmp_path, trainer="caching:Client")
+    for _ in range(2):
+        fedjob("run", file, cwd=file.parent)
+
+    done = fedjob("run", file, "--resume", "--set", "spec.training.learningRate=0.5", cwd=file.parent)
+
+    assert "the newest run of cache is runs/cache-2; --dir selects another" in done.stdout + done.stderr
+    assert "have no effect: all 2 rounds are committed; raise spec.rounds" in done.stdout + done.stderr
+
+
 def test_a_run_whose_code_writes_nothing_points_to_no_files(tmp_path):
     file = a_project(tmp_path, trainer="caching:Client")
     quiet = CACHING.replace("note(self.index, config.round)", "")

@@ -168,7 +168,8 @@ def resumed(wanted: FederatedJob, folder: RunFolder, *, retries: bool = True) ->
     if has_ended(job.status):  # its report describes the spec that ran
         spec = job.spec if is_finished(job.status) else job.spec.model_copy(update={"results": spec.results})
         if packed_like(wanted, job).spec != spec:
-            observer().notify("note: the training has ended, so the changes of its settings have no effect")
+            cause = obstacle(job.status, wanted.spec) or "the training has ended"
+            observer().notify(f"note: the changes of the settings have no effect: {cause}")
     return job if spec == job.edited_spec else JobFile(folder.job_file).create(_edited(job, spec))
 
 

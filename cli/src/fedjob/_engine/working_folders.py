@@ -1,5 +1,6 @@
 """Give the processes of a local run their own copies of the job's folder, and tidy these when it stops."""
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,7 +11,8 @@ from fedjob._manifest.checks import is_copied, workspace_of
 from fedjob._observer import inform, observer, warn
 from fedjob_operator._api.resolve import runs_own_code
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_protocol._user_code.workspace import close_workspace, open_workspace
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._user_code.workspace import Workspace, close_workspace, open_workspace
 
 
 @contextmanager
@@ -33,5 +35,19 @@ def working_folders(job: FederatedJob, folder: RunFolder, home: Path, import_pat
             close_workspace(workspace)
             if any(path.is_file() for path in root.glob("[!.]*/**/*")):
                 inform(f"note: the files that your code has written are in {folder.path / root.name}")
+                _warn_of_replaced(workspace)
         except OSError as error:
             warn(f"warning: cannot delete the copies of your files in {root}: {error}")
+
+
+def _warn_of_replaced(workspace: Workspace) -> None:
+    """Name the inputs that clients have overwritten, since their versions hide the user's when the run goes on."""
+    written = {
+        Path(os.path.relpath(file, root / workspace.place))
+        for root in Path(workspace.root).glob("[!.]*")
+        for file in root.rglob("*")
+        if file.is_file() and file.suffix != ".py"
+    }
+    if replaced := [entry.name for entry in workspace.entries(workspace.data) if Path(entry.name) in written]:
+        effect = "and would go on with that version; to give it yours again, delete its copies there"
+        warn(f"warning: your code has overwritten its copy of {shortened(replaced, 5)}, {effect}")

@@ -25,7 +25,7 @@ from fedjob._errors import EXIT_USAGE, FedjobError, ProgramError, ResultError, U
 from fedjob._local.code import CHECKOUT_FOLDER, CODE_FOLDER_ANNOTATION, MODULES_FOLDER, Code
 from fedjob._local.http import call
 from fedjob._local.large_files import content_of
-from fedjob._observer import observer, option
+from fedjob._observer import inform, observer, option
 from fedjob_operator._adapters.run_folder import JOB_FILE, leader_folder, read_job
 from fedjob_operator._api.kept_models import kept_digests, rounds_in_words
 from fedjob_operator._api.problems import path_of
@@ -377,5 +377,7 @@ def choose(name: str, given: Path | None, *, resume: bool, parent: Path = RUNS) 
     if resume and not newest:
         message = f"there is no run of {name} in {parent}/ to resume; to start one, omit {flag}"
         raise UsageError(message)
+    if resume and newest > 1:
+        inform(f"note: the newest run of {name} is {parent / f'{name}-{newest}'}; {option('--dir')} selects another")
     number = newest if resume else newest + 1
     return RunFolder(parent / (name if number == 1 else f"{name}-{number}"))

@@ -191,6 +191,14 @@ def test_a_file_in_args_that_the_sites_would_lack_is_refused(tmp_path):
         archive_for_sites(job, Code(tmp_path), include=())
 
 
+def test_an_input_that_the_code_names_and_the_sites_would_lack_is_refused(tmp_path):
+    write_files(tmp_path, PROJECT | {"src/train.py": "open('configs/zero.json')"})
+    job = a_job({"external": {"federation": "f"}}, inputs=["configs/*.json"])
+    with pytest.raises(UsageError, match=r"configs/zero\.json, which is not sent to the sites.*add include="):
+        archive_for_sites(job, Code(tmp_path), include=())
+    assert archive_for_sites(job, Code(tmp_path), include=("configs/zero.json",))
+
+
 def test_a_job_for_sites_follows_the_manifests_patterns_and_is_prepared_with_pytorch(tmp_path):
     write_files(tmp_path, PROJECT | {"src/layers/wide.py": "import torch", "needs.txt": ""})
     code = {"requirements": "needs.txt", "include": ["configs"]}

@@ -322,7 +322,7 @@ def _packed(
     content = packed(selection.files)
     _check_size(code, Counter({name: len(file) for name, file in selection.files.items()}), compressed=len(content))
     _describe(recipients, selection, code, len(content))
-    report_unsent(selection, names, commands, code.folder, for_sites=recipients.has_sites)
+    report_unsent(selection, names, commands, code.folder, inputs=spec.inputs or (), for_sites=recipients.has_sites)
     return selection, content
 
 

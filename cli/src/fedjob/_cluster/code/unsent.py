@@ -12,6 +12,7 @@ from fedjob._observer import option, warn
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._policy.script_commands import ScriptCommand
 from fedjob_protocol._user_code.imports import syntax_tree
+from fedjob_protocol._user_code.listing import matches
 from fedjob_protocol._user_code.selection import NAMED_ONLY, Selection, Why
 
 SHOWN: Final = 8
@@ -49,12 +50,19 @@ def missed(selection: Selection, names: Collection[str], *, with_folders: bool) 
 
 
 def report_unsent(
-    selection: Selection, names: Collection[str], commands: Collection[ScriptCommand], folder: Path, *, for_sites: bool
+    selection: Selection,
+    names: Collection[str],
+    commands: Collection[ScriptCommand],
+    folder: Path,
+    *,
+    inputs: Collection[str],
+    for_sites: bool,
 ) -> None:
     """Warn if the code or an argument names something in the folder that the trainer will not find.
 
     Raises:
-        UsageError: If an argument names such a file for the sites, whose stewards would approve a job that fails.
+        UsageError: If sites would lack a file that is an argument, or one of the ``inputs`` that the code names. Their
+            stewards would approve a job that fails.
     """
     sent = {path for name in selection.files for path in (Path(name), *Path(name).parents)}
     arguments = sorted(
@@ -62,9 +70,10 @@ def report_unsent(
     )
     # Scripts usually open their data and settings by a relative path.
     unsent = list(dict.fromkeys([*missed(selection, names, with_folders=bool(commands)), *arguments]))
-    if for_sites and (files := [name for name in arguments if (folder / name).is_file()]):
-        problem = f"the script's args name {shortened(files, SHOWN, ', ')}, which is not sent to the sites"
-        raise UsageError(f"{problem}; {_remedy(files, selection, 'remove the file or the argument')}")
+    needed = {*arguments, *map(os.path.normpath, matches(folder, inputs))}
+    if for_sites and (files := [name for name in unsent if name in needed and (folder / name).is_file()]):
+        problem = f"the trainer or its args name {shortened(files, SHOWN, ', ')}, which is not sent to the sites"
+        raise UsageError(f"{problem}; {_remedy(files, selection, 'remove it from the args or from spec.inputs')}")
     if unsent:
         remedy = _remedy(unsent, selection, "put data on a volume or in an object store")
         warn(f"warning: the trainer or its args name {shortened(unsent, SHOWN, ', ')}, which is not sent; {remedy}")
