@@ -20,7 +20,8 @@ with open({imports!r}, "a") as file:
     print(os.environ.get({variable!r}, "elsewhere"), file=file)
 
 def gate(data, step):
-    hold = data.with_name(f"hold-{{step}}")
+    site = os.environ.get({variable!r})  # without pods, the code gets a copy of the data
+    hold = (pathlib.Path({imports!r}).with_name(site) if site else data.parent) / f"hold-{{step}}"
     if hold.exists():
         hold.with_suffix(".found").write_bytes(search())
         hold.with_suffix(".new").write_text(str(os.getpid()))
