@@ -11,11 +11,10 @@ from tests.contract.subjects import SUBJECTS
 from tests.support.shared_results import once_per_run
 
 QUICK = {
-    "Newton": {"member-masked-undisturbed"},
     "Study": {"member-masked-undisturbed"},
-    "Boosting": {"member-masked-killed", "host-plain-undisturbed"},
+    "Boosting": {"host-plain-undisturbed"},
     "Scaffold": {"host-plain-killed"},
-    "trainer with state": {"process-masked-killed", "member-plain-killed"},
+    "trainer with state": {"process-masked-killed"},
     "unequal groups": {"member-masked-killed"},
     "2 bits": {"host-masked-killed"},
     "own algorithm": {"host-masked-killed"},

@@ -49,7 +49,7 @@ def silent(run: LiveRun) -> dict[int, bool]:
     return {entry.client: entry.left_out for entry in run.folder.status().clients.silent or ()}
 
 
-@pytest.mark.slow_except("member")
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["process", "member"])
 def test_a_stopped_party_is_left_out_until_it_speaks_and_a_busy_one_is_awaited(place, tmp_path):
     (tmp_path / "hold-3").touch()

@@ -34,6 +34,7 @@ def test_a_job_that_is_stopped_and_resumed_from_python_has_the_usual_digests(lap
     assert usual.status().model.digest in printed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("laptop", ["windows", pytest.param("macos", marks=pytest.mark.slow)], indirect=True)
 def test_a_server_trains_with_a_member_and_predicts(laptop):
     port = free_port()
@@ -55,6 +56,7 @@ def test_a_server_trains_with_a_member_and_predicts(laptop):
     assert "the server has stopped" in server.ends()
 
 
+@pytest.mark.slow
 def test_a_killed_run_leaves_no_program_and_logs_in_utf8(laptop, tmp_path):
     file = held_job(tmp_path, {"replicas": 1})
     with (tmp_path / "held.py").open("a", encoding="utf-8") as trainer:
@@ -93,6 +95,7 @@ def test_a_flower_app_is_refused_with_the_next_step(laptop, tmp_path):
     assert "needs fork, which this system lacks; use WSL 2" in laptop.fedjob("run", ".").ends(2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("laptop", ["windows", pytest.param("macos", marks=pytest.mark.slow)], indirect=True)
 @pytest.mark.parametrize("per_process", [1, 2])
 def test_each_client_has_its_own_files(laptop, tmp_path, per_process):

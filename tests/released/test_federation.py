@@ -52,6 +52,7 @@ def test_the_history_allows_the_same_rows_but_not_one_fewer(folder):
     assert "allowSimilarRows" in refused.stdout + refused.stderr
 
 
+@pytest.mark.slow_except("0.3.0", "0.6.0")
 def test_a_further_study_needs_no_new_invitation_or_confirmation(folder, expected):
     (results,) = folder.glob("north/state/results/*")
     results_before = contents(results)

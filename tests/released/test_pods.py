@@ -14,6 +14,7 @@ from tests.support.pod_sites import PodConsortium
 from tests.support.site_cluster import SiteCluster
 
 
+@pytest.mark.slow_except("0.6.0")
 @pytest.mark.parametrize("release", SINCE_0_5, ids=str)
 def test_an_interrupted_job_ends_with_the_model_of_an_undisturbed_one(release, tmp_path):
     folder = release.restore(tmp_path / "pods", "pods")

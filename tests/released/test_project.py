@@ -29,6 +29,7 @@ def assert_same_figures(report, recorded):
     assert kept(report, figures) == roughly(figures)
 
 
+@pytest.mark.slow_except("0.4.0", "0.6.0")
 def test_the_project_goes_on_with_its_history(folder, expected):
     audit = folder / "north/state/audit.jsonl"
     audit_before = audit.read_text()

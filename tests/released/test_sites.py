@@ -35,6 +35,7 @@ def test_a_site_has_its_key_and_its_spending(release, folder):
     assert re.findall(r"\d+\.\d+", shown) == re.findall(r"\d+\.\d+", expected["ledger"]) != []
 
 
+@pytest.mark.slow_except("0.2.0", "0.6.0")
 def test_a_masked_study_gives_the_released_model_once_the_policies_list_it(folder):
     if "analyses:" not in (folder / "north/site.yaml").read_text():  # a policy of a release up to 0.5
         list_analysis(PROGRAMS, folder, "masked.yaml")

@@ -168,6 +168,7 @@ REQUESTS = st.one_of(
 )
 
 
+@pytest.mark.slow
 def test_garbage_at_the_port_is_harmless(target):
 
     @settings(max_examples=300, **FUZZ)

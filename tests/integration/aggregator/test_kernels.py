@@ -38,6 +38,7 @@ def test_the_compiled_fold_has_the_bits_of_numpy_and_of_the_reference(numba, val
     assert sums[0].tolist() == sums[1].tolist() == expected
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(hnp.arrays(np.float32, st.integers(0, 300), elements=st.floats(width=32)))
 def test_the_compiled_scan_finds_what_numpy_finds(numba, values):

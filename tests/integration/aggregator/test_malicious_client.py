@@ -5,6 +5,7 @@ from pathlib import Path
 
 import numpy as np
 import psutil
+import pytest
 import requests
 
 from fedjob_protocol._numerics.tensors import decode, encode, xxh3_of
@@ -67,6 +68,7 @@ def upload_headers(run: LiveRun) -> dict[str, str]:
     }
 
 
+@pytest.mark.slow
 def test_a_malicious_client_changes_only_its_own_update_and_the_median_limits_its_effect(tmp_path: Path):
     (tmp_path / "own_trainer.py").write_text(TRAINER, encoding="utf-8")
     (tmp_path / "hold").touch()

@@ -60,6 +60,7 @@ def peak_bytes(pid):
     return 1024 * (int(fields["VmHWM:"]) - int(fields["RssFile:"]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "update_type"), CASES)
 def test_the_advice_holds(tmp_path, name, update_type):
     strategy = {"name": name, "parameters": PARAMETERS.get(name, {})}

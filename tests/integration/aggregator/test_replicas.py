@@ -136,6 +136,7 @@ def test_an_old_leader_that_was_only_slow_is_fenced_off(three):
     assert (status, answer["code"]) == (421, "not-leader")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_late", [False, True], ids=["it copied each round", "it copied only the last round"])
 def test_a_new_leader_keeps_the_acknowledged_commits_of_its_predecessor(three, is_late):
     leader, second, third = three

@@ -31,6 +31,7 @@ class Claiming:
 """
 
 
+@pytest.mark.slow
 def test_a_false_number_of_examples_gains_no_more_than_the_limit(tmp_path):
     (tmp_path / "claiming.py").write_text(TRAINER, encoding="utf-8")
     job = manifest(

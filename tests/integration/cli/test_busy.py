@@ -15,7 +15,7 @@ JOBS = {
 }
 
 
-@pytest.mark.slow_except("masks")
+@pytest.mark.slow
 @pytest.mark.parametrize("name", JOBS)
 def test_the_status_agrees_with_the_trainers_and_the_round_log(name):
     with running({"rounds": 3, **JOBS[name]}, {"all": 0.2}) as run:

@@ -47,6 +47,7 @@ def killed_in_round(home, spec, name, number):
     return Folder(home / name)
 
 
+@pytest.mark.slow
 def test_a_typo_in_the_arguments_is_corrected(tmp_path):
     folder = run(tmp_path, steered(tmp_path, args=["--pul=0.2"]) | {"rounds": 1}, "run", code=1)
     assert "starts over" in resume(tmp_path, "run", f'{ARGS}=["--pull=0.2"]')

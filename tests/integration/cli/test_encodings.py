@@ -2,6 +2,7 @@
 
 import json
 
+import pytest
 import yaml
 
 from tests.support.runs import fedjob
@@ -26,6 +27,7 @@ def as_before_encodings(document):
     return document
 
 
+@pytest.mark.slow
 def test_a_code_page_is_named_once_and_an_earlier_run_goes_on(tmp_path):
     (tmp_path / "north.csv").write_text(table(0), encoding="utf-8")
     (tmp_path / "south.csv").write_text(table(200), encoding="cp1252")

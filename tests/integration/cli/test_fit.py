@@ -48,6 +48,7 @@ def ordinary_digest(formula=FORMULA, **options):
     return fedjob.Job.from_tables(FILES, formula=formula, **options).run().digest
 
 
+@pytest.mark.slow
 def test_files_and_frames_give_the_ordinary_digest_and_the_pooled_estimates(frames, tmp_path):
     report = fedjob.fit(FORMULA, FILES, by="sex")
     mixed = fedjob.fit(FORMULA, {"North": frames["north"], "south": frames["south"], "west": "west.csv"}, by="sex")
@@ -59,6 +60,7 @@ def test_files_and_frames_give_the_ordinary_digest_and_the_pooled_estimates(fram
     assert f"{np.exp(pooled.params['age']):.3f} (" in str(report)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("subset", [None, "visit == 0"])
 @pytest.mark.filterwarnings("ignore::fedjob.FedjobWarning")
 def test_a_column_of_patients_is_found_as_by_the_draft(frames, subset):
@@ -83,6 +85,7 @@ def test_jobs_whose_draft_needs_the_files_have_the_ordinary_digest(options):
     assert fedjob.fit(tables=FILES, **options).digest == ordinary_digest(**options)
 
 
+@pytest.mark.slow
 def test_a_warning_is_issued_and_printed(frames):
     frames["south"].loc[:80, "ill"] = None
     with pytest.warns(fedjob.FedjobWarning) as issued:

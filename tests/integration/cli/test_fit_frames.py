@@ -28,6 +28,7 @@ def sites(seed=1, rows=150):
     return frames
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("privacy", [None, pytest.param({"secure_aggregation": {}}, marks=pytest.mark.slow)])
 def test_estimates_and_predictions_follow_the_types(privacy):
     frames = sites()

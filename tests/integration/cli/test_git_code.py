@@ -63,6 +63,7 @@ def a_manifest(folder, files, trainer="train.py", data=({"path": "north/a"}, {"p
     return runs.write_manifest(folder, runs.manifest("j", **spec))
 
 
+@pytest.mark.slow
 def test_a_commit_with_folders_for_its_claims_gives_the_model_of_the_same_files(tmp_path, code):
     home = tmp_path / "home"
     claims = [{"claimName": name, "path": "a"} for name in ("north", "south")]
@@ -80,6 +81,7 @@ def test_a_commit_with_folders_for_its_claims_gives_the_model_of_the_same_files(
     assert not (home / "runs/j").exists()
 
 
+@pytest.mark.slow_except("run-train.py", "run-walk:Saving")
 @pytest.mark.parametrize(("command", "trainer"), [("run", "train.py"), ("try", "train.py"), ("run", "walk:Saving")])
 def test_a_commit_that_saves_over_its_data_changes_nothing_of_the_users(tmp_path, command, trainer):
     saving = SCRIPT.replace('Path("written.txt").write_text("a")', 'script.context().data_path().open("a").write(" ")')

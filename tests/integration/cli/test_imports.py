@@ -8,6 +8,8 @@ import subprocess
 import sys
 from importlib.util import find_spec
 
+import pytest
+
 from fedjob._manifest.reading import load_manifest, with_layout
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.roles import PodRole
@@ -67,6 +69,7 @@ def survey_request(folder):
     return json.dumps({"clients": [config.model_dump(mode="json", by_alias=True, exclude_none=True)]})
 
 
+@pytest.mark.slow
 def test_a_study_loads_only_what_it_uses(tmp_path):
     rows = [f"{row % 7},{row % 7 + row % 11 / 4}" for row in range(60)]
     (tmp_path / "north.csv").write_text("\n".join(["x,y", *rows]), encoding="utf-8")
@@ -85,6 +88,7 @@ def test_our_unwanted_modules_exist():
     assert [name for name in ours if find_spec(name) is None] == []
 
 
+@pytest.mark.slow
 def test_client_and_aggregator_start_without_the_libraries_that_take_most_of_a_second(tmp_path):
     loaded = modules_of(tmp_path, "import fedjob_aggregator._app, fedjob_client._program.service")
     assert loaded & {"ml_dtypes", "numba", "pandas"} == set()

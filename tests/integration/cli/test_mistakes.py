@@ -114,6 +114,7 @@ def test_try_calls_the_trainer_once_in_the_terminal(tmp_path):
     assert fedjob("try", write_job(tmp_path, "mine:Fine"), "--client", "3", cwd=tmp_path).returncode == 2
 
 
+@pytest.mark.slow
 def test_columns_of_very_different_scale_fail_the_job_until_it_reads_a_table(tmp_path):
     lines = [f"{number % 50},{number * 37 % 9000},{number % 2}" for number in range(200)]
     (tmp_path / "shops.csv").write_text("\n".join(["age,spend,left", *lines]))

@@ -88,6 +88,7 @@ def test_a_script_keeps_its_state_through_a_failure_and_a_completion(tmp_path):
     assert Folder(tmp_path / "parts").digests() == Folder(tmp_path / "whole").digests()
 
 
+@pytest.mark.slow
 def test_a_run_that_stopped_early_goes_on_without_its_target_and_keeps_its_batches(tmp_path):
     stop = {"objective": {"metric": "accuracy", "mode": "Max"}, "stop": {"target": 0.01}}
     spec = PLAIN | stop | {"rounds": 2, "evaluation": {"modes": ["Clients"]}}

@@ -40,6 +40,7 @@ def once_shown(tab, text):
     return tab.page.inner_text("body")
 
 
+@pytest.mark.slow
 def test_the_page_follows_a_run_through_killed_programs_to_its_end(tab, tmp_path):
     with live_run(with_trainer(tmp_path, rounds=4), tmp_path / "run", settings=holding(tmp_path, 2, 4)) as run:
         tab.open(address(run))

@@ -39,6 +39,7 @@ def process_state():
     return handlers, [*logging.root.handlers], logging.root.level, Path.cwd(), dict(os.environ)
 
 
+@pytest.mark.slow
 def test_runs_in_threads_and_in_a_loop_give_the_digest_of_the_command_and_leave_no_trace(tmp_path, capfd):
     async def in_a_loop():
         run = SMALL.run(on_round=seen.append)
@@ -61,6 +62,7 @@ def test_runs_in_threads_and_in_a_loop_give_the_digest_of_the_command_and_leave_
     assert pickle.loads(pickle.dumps(run)).model() == own.model()
 
 
+@pytest.mark.slow
 def test_a_run_is_stopped_and_resumed_after_a_change_of_the_working_folder(tmp_path, monkeypatch):
     job = fedjob.Job.from_yaml(held_job(tmp_path, {"replicas": 2}))
     (tmp_path / "hold-2").touch()
@@ -100,6 +102,7 @@ def test_a_failure_has_the_traceback_of_a_trainer_from_another_folder(tmp_path, 
         job.try_client()
 
 
+@pytest.mark.slow
 def test_no_process_outlives_a_killed_owner(tmp_path):
     held_job(tmp_path, {"replicas": 2})
     (tmp_path / "hold-2").touch()
@@ -112,6 +115,7 @@ def test_no_process_outlives_a_killed_owner(tmp_path):
     runs.assert_gone(children)
 
 
+@pytest.mark.slow
 def test_a_data_frame_gives_the_predictions_of_its_file(tmp_path):
     files = [write_table(tmp_path / f"{name}.csv", columns) for name, columns in cohorts().items()]
     job = fedjob.Job.from_tables(files, label="ill", ignore="year")

@@ -22,6 +22,7 @@ def accuracy(folder: Path, example: str, *overrides: str) -> float:
     return last.metrics["accuracy"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [SEEDS[0], *(pytest.param(seed, marks=pytest.mark.slow) for seed in SEEDS[1:])])
 def test_the_demo_reads_digits(seed, tmp_path):
     assert accuracy(tmp_path / "run", "01-minimal.yaml", f"spec.seed={seed}") >= 0.94

@@ -46,6 +46,7 @@ def digits():
     return found.data[:40].astype(np.float32) / 16, found.target[:40]
 
 
+@pytest.mark.slow
 def test_rows_from_npz_and_csv_give_the_same_predictions(run, digits):
     rows, labels = digits
     np.savez(run / "rows.npz", x=rows)

@@ -95,6 +95,7 @@ def test_a_terminal_shows_a_live_bar_with_round_accuracy_and_loss(tmp_path):
         assert "digest: sha256:" in shown.screen
 
 
+@pytest.mark.slow
 def test_a_command_shows_why_it_is_waiting(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         access = Access(url=f"http://127.0.0.1:{silent.getsockname()[1]}", token="token", ca=None)
@@ -107,6 +108,7 @@ def test_a_command_shows_why_it_is_waiting(tmp_path):
             assert "timed out" not in shown.screen
 
 
+@pytest.mark.slow
 def test_ctrl_c_ends_the_job_cleanly_and_shows_how_to_resume(tmp_path):
     file = write_manifest(tmp_path, {**SMALL, "spec": {**SMALL["spec"], "rounds": 100000}})
     folder = Folder(tmp_path / "run")

@@ -76,6 +76,7 @@ def assert_each_has_used_its_own(home):
     assert (home / "data/cache.txt").read_text() == "100"  # of a lone run
 
 
+@pytest.mark.slow
 def test_the_clients_of_a_host_and_its_trial_keep_their_files_apart(tmp_path):
     file = a_project(tmp_path, trainer="caching:Client", clientsPerPod=2)
 
@@ -88,6 +89,7 @@ def test_the_clients_of_a_host_and_its_trial_keep_their_files_apart(tmp_path):
     assert_each_has_used_its_own(file.parent)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stop", [signal.SIGKILL, pytest.param(signal.SIGINT, marks=pytest.mark.slow)])
 def test_scripts_keep_their_files_apart_across_a_stop(tmp_path, stop):
     file = a_project(tmp_path, trainer="caching.py")
@@ -154,6 +156,7 @@ def test_a_large_folder_is_refused_with_the_field_that_settles_it(tmp_path, comm
     assert "1,200 MB of code" in done.stderr
 
 
+@pytest.mark.slow_except("8")
 @pytest.mark.parametrize("size", [8, 101_000_000])
 def test_a_script_that_saves_over_its_input_changes_nothing_of_the_users(tmp_path, size):
     file = a_project(tmp_path, trainer="caching.py")
@@ -169,7 +172,7 @@ def test_a_script_that_saves_over_its_input_changes_nothing_of_the_users(tmp_pat
     assert ("write to another path" in done.stdout + done.stderr) == (size > 8)
 
 
-@pytest.mark.slow_except("caching.py")
+@pytest.mark.slow
 @pytest.mark.parametrize("trainer", ["caching.py", "caching:Client"])
 def test_a_trial_names_the_input_that_its_copy_lacks_and_the_users_line(tmp_path, trainer):
     file = a_project(tmp_path, trainer=trainer)

@@ -51,6 +51,7 @@ def predicted(folder, file, *arguments):
     return done.stdout
 
 
+@pytest.mark.slow
 def test_another_order_gives_the_same_model_and_metrics(clean, tmp_path):
     _, status = train(tmp_path, "CYAB", delimiter=";")
     assert status.model.digest == clean[1].model.digest

@@ -37,6 +37,7 @@ class Uneven:
 """Keeps a state. Client 1 is far out, 3 claims many examples, 4 has none, and 5 exceeds the integer sums."""
 
 
+@pytest.mark.slow
 def test_a_built_in_model_and_its_evaluation_by_clients(tmp_path):
     policy, evaluation = {"clientsPerRound": 6}, {"modes": ["Clients"]}
     last = assert_same_results(tmp_path, **FEW, roundPolicy=policy, evaluation=evaluation).rounds()[-1]

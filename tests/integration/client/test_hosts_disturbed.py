@@ -69,6 +69,7 @@ def await_hold(run, folder):
     run.wait_until(lambda: run.folder.status().current_round.reported > 6, "a partial sum of the held host")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", ["client-0", pytest.param("aggregator", marks=slow)])
 def test_a_kill_in_the_middle_of_a_round_changes_no_bit(tmp_path, undisturbed, program):
     with live_run(steered(tmp_path, "hold-2-5"), tmp_path / "run") as run:

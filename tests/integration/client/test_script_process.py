@@ -36,6 +36,7 @@ def test_a_script_runs_alone_without_the_clients_imports(tmp_path):
     assert done.stdout.splitlines()[1:] == ["0 1 0 1 False False", "1 2 0 1 False False", "after the loop"]
 
 
+@pytest.mark.slow
 def test_a_round_is_the_same_after_a_repetition_an_evaluation_a_cancellation_and_a_kill(start, capfd):
     client = start(edited(within="model['w'] += hash('a') % 97 + random.random()"), args=["--lr", "a b"])
     client.train(1)

@@ -144,6 +144,7 @@ def test_a_lost_state_fails_the_job_before_its_round_is_committed(tmp_path, patt
     assert not [*tmp_path.glob("run/clients/**/update*")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("per_pod", "spec"),
     [

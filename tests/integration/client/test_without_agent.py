@@ -26,6 +26,7 @@ JOB = {
 }
 
 
+@pytest.mark.slow
 def test_a_local_run_never_imports_the_agent(tmp_path):
     (tmp_path / "shadow").mkdir()
     (tmp_path / "shadow/fedjob_agent.py").write_text("open(__file__ + '.imported', 'w').close()")

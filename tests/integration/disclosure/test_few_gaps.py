@@ -77,6 +77,7 @@ def test_an_amendment_chooses_anew_until_the_first_analysis(tmp_path):
     assert analysed(project.fit(WITH_PULSE)) == 119
 
 
+@pytest.mark.slow_except("on-list")
 @pytest.mark.parametrize("amendment", [{}, {"refresh": "2026-01-01"}], ids=["list", "refresh"])
 def test_an_analysed_cohort_loses_nobody_by_an_amendment(tmp_path, protection, amendment):
     table = lacking("pulse", VICTIM)
@@ -91,6 +92,7 @@ def test_an_analysed_cohort_loses_nobody_by_an_amendment(tmp_path, protection, a
     protection.check(project)
 
 
+@pytest.mark.slow
 def test_nobody_returns_to_an_analysed_cohort_and_new_patients_meet_its_rule(tmp_path):
     table = lacking("pulse", VICTIM)
     project = LocalProject(tmp_path, table, analyses=listing(WITH_PULSE))
@@ -102,6 +104,7 @@ def test_nobody_returns_to_an_analysed_cohort_and_new_patients_meet_its_rule(tmp
     assert leaks(project, "marker") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "second"), [(PLAIN, WITH_PULSE), (WITH_PULSE, PLAIN)], ids=["loses", "gains"])
 def test_a_further_project_on_analysed_patients_has_the_same_rows(tmp_path, protection, first, second):
     protection.if_off(RowHistory, "earlier_gaps", lambda *_: None)
@@ -115,6 +118,7 @@ def test_a_further_project_on_analysed_patients_has_the_same_rows(tmp_path, prot
     protection.check(later)
 
 
+@pytest.mark.slow
 def test_a_project_on_other_patients_of_the_table_chooses_for_itself(tmp_path):
     table = lacking("pulse", VICTIM, table=patients(rows=240))
     LocalProject(tmp_path, table, subset='sex == "male"').fit(PLAIN)
@@ -122,6 +126,7 @@ def test_a_project_on_other_patients_of_the_table_chooses_for_itself(tmp_path):
     assert analysed(women.fit(WITH_PULSE)) == 119
 
 
+@pytest.mark.slow
 def test_of_two_projects_that_were_approved_with_other_rows_only_the_first_runs(tmp_path):
     table = lacking("pulse", VICTIM)
     earlier = LocalProject(tmp_path, table, OVERLAP, analyses=listing(PLAIN))

@@ -118,7 +118,7 @@ def test_leaving_out_each_site_shows_no_patient(tmp_path, reached):
     assert leaks(project, "marker") == []
 
 
-@pytest.mark.slow_except("False")
+@pytest.mark.slow
 @pytest.mark.parametrize("has_groups", [False, True])
 def test_similar_stated_coefficients_show_patients_only_in_groups_of_risk(tmp_path, has_groups):
     project = LocalProject(tmp_path, patients(), statistics={"allowQuantiles": has_groups})
@@ -128,6 +128,7 @@ def test_similar_stated_coefficients_show_patients_only_in_groups_of_risk(tmp_pa
     assert bool(leaks(project, "marker")) is has_groups
 
 
+@pytest.mark.slow_except("baseline hazard")
 @pytest.mark.parametrize("method", BY_TIME)
 def test_sums_by_time_on_a_grid_show_no_patient(tmp_path, reached, method):
     settings = {"propensity": "ward ~ age"} if method == "weighted curves" else {}
@@ -197,6 +198,7 @@ def test_the_ledger_has_every_model_and_each_propensity_formula(tmp_path):
     assert "I(age > 51) could set apart" in project.ask("marker ~ I(age > 51)").refusal
 
 
+@pytest.mark.slow_except("pooled")
 @pytest.mark.parametrize("settings", [{}, {"robust": True}], ids=["pooled", "by site"])
 def test_a_subgroup_of_one_patient_or_none_is_left_out_alike_and_the_plan_goes_on(tmp_path, settings):
     table = patients()

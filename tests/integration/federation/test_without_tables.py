@@ -37,6 +37,7 @@ def make_unreadable(file):
     os.mkfifo(file)
 
 
+@pytest.mark.slow
 def test_a_site_trains_but_neither_offers_nor_reads_its_table(heart, without_tables, tmp_path):
     folder = tmp_path / "north"
     folder.mkdir()
@@ -62,6 +63,7 @@ def test_a_site_trains_but_neither_offers_nor_reads_its_table(heart, without_tab
     assert "Traceback" not in agent.log()
 
 
+@pytest.mark.slow
 def test_a_site_refuses_its_jobs_and_projects_and_keeps_their_cohorts_until_they_end(without_tables, tmp_path):
     site = ProjectSite(tmp_path / "north")
     site.accept(a_project(analyses=[LISTED], derived={"old": "age > 50"}, subset="age >= 30"))

@@ -36,6 +36,7 @@ def accuracy(status: dict) -> float:
     return next(metric["value"] for metric in status["metrics"] if metric["name"] == "accuracy")
 
 
+@pytest.mark.slow_except("02-kubernetes.yaml-overrides0-0.5")
 @pytest.mark.parametrize(
     ("example", "overrides", "least"),
     [
@@ -135,6 +136,7 @@ def test_the_manifest_of_the_guide_runs_with_the_trainer_of_the_guide(tmp_path):
     assert accuracy(run_briefly(file, tmp_path, "spec.clientGroups[0].replicas=3")) > 0.6
 
 
+@pytest.mark.slow
 def test_the_guide_for_scikit_learn_trains_on_own_files_and_gives_the_model_back(tmp_path):
     guide = ROOT / "docs/training/frameworks.md"
     trainer, loading = [block for block in blocks(guide, "python") if "SGDClassifier" in block]

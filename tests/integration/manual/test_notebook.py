@@ -24,6 +24,7 @@ def test_the_example_goes_from_tables_to_a_report(tmp_path):
     assert "Creatinine" in (tmp_path / "readmission.html").read_text()
 
 
+@pytest.mark.slow
 async def test_an_interrupt_of_the_kernel_stops_the_run_and_another_process_resumes_it(tmp_path):
     file = held_job(tmp_path, {"replicas": 2})
     (tmp_path / "hold-2").touch()

@@ -54,6 +54,7 @@ def test_members_need_tokens_and_the_server_its_own_key(tmp_path: Path):
     assert "the members north-hospital and lab-7 have the same token" in refusal(**settings)
 
 
+@pytest.mark.slow
 def test_two_sites_join_as_documented(tmp_path: Path):
     (_, check), (serve, join, *_) = blocks(POLICY, "sh"), blocks(SERVING, "sh")
     (*_, policy), (job,) = blocks(POLICY, "yaml"), blocks(SERVING, "yaml")

@@ -66,6 +66,7 @@ def test_errors_write_addresses_in_brackets():
         parse_address("::1")
 
 
+@pytest.mark.slow
 def test_an_aggregator_in_a_dual_stack_pod_knows_members_of_both_families(machine, tmp_path):
     port = free_port()
     token, member = secrets.token_hex(), {"FEDJOB_REGISTRATION_TOKEN": secrets.token_hex()}

@@ -32,6 +32,7 @@ def write_patients(folder, rows):
     return np.column_stack([age, is_upper, np.array(wards) == RARE, ill])
 
 
+@pytest.mark.slow
 def test_four_members_fit_the_pooled_model_once_their_policies_allow_it(tmp_path):
     pooled = np.vstack([write_patients(tmp_path / name, rows) for name, rows in ROWS.items()])
     (tmp_path / "tokens").mkdir()

@@ -219,7 +219,7 @@ async def test_a_client_serves_as_itself_only():
             client.kill()
 
 
-@pytest.mark.slow_except("disk")
+@pytest.mark.slow
 @pytest.mark.parametrize("staging", [0, 64 << 20], ids=["disk", "memory"])
 async def test_large_uploads_arrive_whole_also_after_a_refused_one(tmp_path, staging):
     values = np.random.default_rng(1).integers(-1000, 1000, 6_000_001).astype(np.float32)

@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from tests.support.runs import Folder, fedjob
 from tests.support.script_clients import script_job
 
@@ -19,6 +21,7 @@ for epoch in script.rounds(model):
 """
 
 
+@pytest.mark.slow
 def test_a_script_trains_with_the_values_of_its_group_and_describe_proposes_new_ones(tmp_path):
     common = {"replicas": 1, "trainer": "train.py"}
     groups = [common | {"name": "slow"}, common | {"name": "fast", "training": {"localSteps": 6, "batchSize": 4}}]

@@ -86,7 +86,7 @@ def run(home, name, spec, rounds, *arguments, exit_code=0):
     return folder, done.stdout
 
 
-@pytest.mark.slow_except("class", "masked script")
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", JOBS)
 def test_the_evaluation_of_round_0_changes_no_model(kind, tmp_path):
     plain, _ = run(tmp_path, "plain", JOBS[kind], 2)
@@ -103,6 +103,7 @@ def test_the_evaluation_of_round_0_changes_no_model(kind, tmp_path):
     assert raised.digests() == plain.digests()
 
 
+@pytest.mark.slow
 def test_round_0_is_shown_but_is_never_the_best_and_stops_nothing(tmp_path):
     # The loss is 1 at first, and only rises.
     spec = own("train.py") | {"objective": {"metric": "loss", "mode": "Min"}, "stop": {"target": 1}}

@@ -27,6 +27,7 @@ def kept(tmp_path_factory):
     return run(tmp_path_factory.mktemp("kept"), "kept", rounds=15, **spec)
 
 
+@pytest.mark.slow
 def test_old_models_stay_without_the_state_of_the_strategy(kept):
     files = sorted(path.name for path in (kept.path / "aggregator/checkpoints").glob("round-*"))
     models = [f"round-{number:06d}.safetensors" for number in range(2, 14, 2)]

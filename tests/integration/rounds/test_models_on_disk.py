@@ -77,7 +77,7 @@ def figures(folder, name, client=0):
     return [int(text) for text in re.findall(rf"{name} (\d+)", folder.log(f"client-{client}"))]
 
 
-@pytest.mark.slow_except("masked Int4")
+@pytest.mark.slow
 @pytest.mark.parametrize("name", JOBS)
 def test_the_disk_changes_no_digest(tmp_path, name):
     idles = {"IDLES": "1"} if name == "plain" else {}

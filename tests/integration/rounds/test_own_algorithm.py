@@ -20,6 +20,7 @@ print(job.run().model()["w"].max())
 """
 
 
+@pytest.mark.slow
 def test_neither_the_operators_process_nor_a_prediction_imports_it(tmp_path, monkeypatch):
     job = fedjob.Job.from_yaml(an_algorithm_project(tmp_path))
     monkeypatch.syspath_prepend(tmp_path)

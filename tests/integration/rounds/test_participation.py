@@ -14,6 +14,7 @@ def status_of(run: LiveRun) -> FederatedJobStatus:
     return run.folder.status() if run.folder.document() else FederatedJobStatus()
 
 
+@pytest.mark.slow
 def test_ten_of_twenty_are_chosen_in_each_round_and_one_that_drops_out_is_skipped(tmp_path: Path):
     policy = {"clientsPerRound": "50%", "overSelect": 2, "minReports": 8}
     file = held_job(tmp_path, {"replicas": 20}, roundPolicy=policy, rounds=4)

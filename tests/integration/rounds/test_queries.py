@@ -119,6 +119,7 @@ def test_clients_that_take_turns_are_refused(tmp_path):
     assert "cannot take turns" in " ".join(live.output.split())
 
 
+@pytest.mark.slow
 def test_a_trial_runs_the_queries_of_one_client(tmp_path):
     done = fedjob("try", write_job(tmp_path), cwd=tmp_path)
     assert done.returncode == 0, done.stderr

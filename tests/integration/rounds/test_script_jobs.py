@@ -96,6 +96,7 @@ def test_a_setting_without_effect_fails_the_job(tmp_path):
     assert "did not read training.learningRate in" in status.message
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "code", "told"),
     [
@@ -135,6 +136,7 @@ ALIKE = AVERAGED.replace("1.0 + index", "2.0")
 WITHOUT_EVALUATE = ALIKE.replace(", evaluate=validate", "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "spec", "words"),
     [
@@ -173,6 +175,7 @@ def test_check_refuses_what_a_script_does_beside_the_model(tmp_path, text, words
 IDLE = edited(within="model['w'][:] = before").replace("    rows =", "    before = model['w'].copy()\n    rows =")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spec", [{}, pytest.param(MASKED, marks=pytest.mark.slow)])
 def test_a_job_fails_if_its_model_never_changes(tmp_path, spec):
     done = fedjob("run", script_job(tmp_path, IDLE, {"replicas": 3}, rounds=2, **spec), "--dir", "run", cwd=tmp_path)
@@ -213,6 +216,7 @@ main()
 """
 
 
+@pytest.mark.slow
 def test_variables_are_kept_by_their_names(tmp_path):
     with script_clients(tmp_path) as start:
         start(NAMED_VARIABLES).train(1)

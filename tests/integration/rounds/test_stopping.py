@@ -18,6 +18,7 @@ def run(folder, *overrides):
     return done.returncode, json.loads(done.stdout.splitlines()[-1])["status"]
 
 
+@pytest.mark.slow
 def test_the_example_diverges_goes_back_and_reaches_its_target(tmp_path):
     code, status = run(tmp_path)
     assert (code, status["phase"], status["reason"]) == (0, "Complete", "TargetReached"), status["message"]

@@ -46,6 +46,7 @@ def second(folder, **origin):
     return write_manifest(folder / "second", manifest("second", model=model, **spec))
 
 
+@pytest.mark.slow
 def test_the_example_starts_from_the_best_model_of_the_first_job(first):
     done = run(first, EXAMPLE / "second.yaml", "spec.rounds=1", "spec.clientGroups[0].replicas=2")
     assert done.returncode == 0, done.stderr

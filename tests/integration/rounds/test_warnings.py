@@ -81,6 +81,7 @@ def test_momentum_does_not_move_statistics(run, trainer, statistic):
     assert list(model.values()) == pytest.approx([0.25 - 0.9 * 0.375] * 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("privacy", [{}, {"privacy": {"secureAggregation": {}}}], ids=["plain", "masked"])
 def test_doubts_reach_the_status_with_and_without_masks(run, tmp_path, privacy):
     run({"step": [-0.25] * 3}, trainer="Careless", modes=["Clients"], **privacy)
@@ -146,6 +147,7 @@ def test_clients_without_examples_have_no_weight(run, strategy, step):
     assert "no training examples at client 0, client 1" in done.stdout
 
 
+@pytest.mark.slow
 def test_an_empty_file_of_a_built_in_model_changes_nothing(tmp_path):
     x = np.random.default_rng(0).normal(size=(20, 3))
     models = []

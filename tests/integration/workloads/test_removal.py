@@ -135,16 +135,19 @@ def digests_of(run, manifest_file, folder):
     return Folder(folder).digests()
 
 
+@pytest.mark.slow
 def test_the_readmes_job_has_the_same_models_without_workloads(engine, tmp_path):
     file = ROOT / "examples/01-minimal.yaml"
     expected = digests_of(partial(fedjob, cwd=tmp_path), file, tmp_path / "whole")
     assert digests_of(engine, file, tmp_path / "engine") == expected
 
 
+@pytest.mark.slow
 def test_a_masked_job_runs_without_workloads(engine, tmp_path):
     assert len(set(digests_of(engine, ROOT / "examples/80-secure-sums.yaml", tmp_path / "run"))) == 11
 
 
+@pytest.mark.slow
 def test_a_script_runs_without_workloads(engine, tmp_path):
     (tmp_path / "work/train.py").write_text(SCRIPT, encoding="utf-8")
     groups = [{"name": "clients", "replicas": 2, "trainer": "train.py"}]
@@ -152,6 +155,7 @@ def test_a_script_runs_without_workloads(engine, tmp_path):
     assert len(set(digests_of(engine, write_manifest(tmp_path / "work", job), tmp_path / "run"))) == 3
 
 
+@pytest.mark.slow
 def test_a_job_on_a_table_is_refused_without_workloads(engine, tmp_path):
     done = engine("run", write_manifest(tmp_path / "work", study(tmp_path / "work", cohorts("logistic"))))
     assert done.returncode != 0
@@ -160,6 +164,7 @@ def test_a_job_on_a_table_is_refused_without_workloads(engine, tmp_path):
     assert "Traceback" not in done.stderr
 
 
+@pytest.mark.slow
 def test_a_client_without_workloads_refuses_a_table(engine):
     data = {"name": "table", "path": "north.csv"}
     config = ClientConfig(job_uid="j", job_name="j", name="north", model={"name": "logistic"}, data=data)

@@ -50,6 +50,7 @@ def check_model_and_secrets(heart, in_processes, kind):
         assert secret.encode() not in given
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["script", pytest.param("class", marks=pytest.mark.slow)])
 def test_a_pod_that_is_killed_in_a_training_is_replaced(heart, in_processes, kind):
     cluster = heart.clusters["north"]
@@ -66,6 +67,7 @@ def test_a_pod_that_is_killed_in_a_training_is_replaced(heart, in_processes, kin
     assert cluster.most_gpus == 1
 
 
+@pytest.mark.slow
 def test_a_job_that_is_deleted_leaves_no_queued_pod(heart, monkeypatch):
     cluster = heart.clusters["north"]
     monkeypatch.setattr(cluster, "admits", False)
