@@ -51,6 +51,6 @@ class SharingWorld(WholeWorld):
             self.recalls += deal != earlier
             self.deals[current.number, current.selected] = deal
 
-    def _train(self, job: Any, trainer: Any, base: Any, number: int, *others: Any) -> Any:
+    def _train(self, job: Any, base: Any, number: int, *others: Any) -> Any:
         self.times_trained[number, job.config.index] += 1
-        return super()._train(job, trainer, base, number, *others)
+        return super()._train(job, base, number, *others)
