@@ -34,6 +34,7 @@ REAL_PROJECT := tests/integration/federation/test_project_jobs.py::test_an_analy
 REFUSAL_TESTS := tests/unit/agent tests/unit/client/policy tests/integration/agent/test_running.py \
   $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) $(REAL_PROJECT) \
   --deselect tests/integration/federation/test_mandates.py::test_no_task_of_
+INVARIANT_TESTS := $(addprefix tests/unit/,agent aggregator client/policy client/secure operator/core workloads/tables/pooled)
 LOWEST_TESTS := $(addprefix tests/unit/,protocol workloads/trees/boosting client/datasets workloads/tables operator/adapters/kube repo/test_library_internals.py) \
   tests/contract tests/released/test_algorithms.py tests/released/test_federation.py
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
@@ -260,8 +261,8 @@ e2e-faults: $(VENV)/.dev
 	$(FEDJOB_E2E_WORKERS_COMMAND)
 	$(BIN)/python -m pytest tests/e2e/faults $(ARGS)
 
-# Selections from the suites. CI runs the last four for each commit.
-.PHONY: test-unit test-contract test-faults test-refusals test-torch-quick test-crd e2e-smoke
+# Selections from the suites. CI runs the last five for each commit.
+.PHONY: test-unit test-contract test-faults test-invariants test-refusals test-torch-quick test-crd e2e-smoke
 test-unit: $(VENV)/.dev
 	$(PYTEST) -m "not (slow or public)" tests/unit $(ARGS)
 
@@ -269,6 +270,10 @@ test-contract: $(VENV)/.dev
 	$(PYTEST) tests/contract $(ARGS)
 
 test-faults: test-local-faults test-api-faults
+
+test-invariants: $(VENV)/.dev
+	$(PYTEST) -m "costly and not (slow or public)" $(INVARIANT_TESTS) $(ARGS)
+	$(PYTEST) -m "not (slow or public)" $(REAL_JOBS:%=--deselect %) $(PROCESS_TESTS) tests/faults/test_bad_links.py $(ARGS)
 
 test-refusals: $(VENV)/.dev
 	$(PYTEST) -m slow $(REFUSAL_TESTS) $(ARGS)
