@@ -1,5 +1,6 @@
 """Give the processes of a local run their own copies of the job's folder, and tidy these when it stops."""
 
+import filecmp
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -42,12 +43,14 @@ def working_folders(job: FederatedJob, folder: RunFolder, home: Path, import_pat
 
 def _warn_of_replaced(workspace: Workspace) -> None:
     """Name the inputs that clients have overwritten, since their versions hide the user's when the run goes on."""
-    written = {
-        Path(os.path.relpath(file, root / workspace.place))
-        for root in Path(workspace.root).glob("[!.]*")
-        for file in root.rglob("*")
-        if file.is_file() and file.suffix != ".py"
-    }
-    if replaced := [entry.name for entry in workspace.entries(workspace.data) if Path(entry.name) in written]:
+    given = {Path(entry.name) for entry in workspace.entries(workspace.data) if not entry.is_folder}
+    replaced = set()
+    for root in Path(workspace.root).glob("[!.]*"):
+        for file in filter(Path.is_file, root.rglob("*")):
+            name = Path(os.path.relpath(file, root / workspace.place))
+            # In a run that was killed and then moved, unchanged copies stay too.
+            if name in given and name.suffix != ".py" and not filecmp.cmp(file, workspace.home / name, shallow=False):
+                replaced.add(name.as_posix())
+    if replaced:
         effect = "and would go on with that version; to give it yours again, delete its copies there"
-        warn(f"warning: your code has overwritten its copy of {shortened(replaced, 5)}, {effect}")
+        warn(f"warning: your code has overwritten its copy of {shortened(sorted(replaced), 5)}, {effect}")
