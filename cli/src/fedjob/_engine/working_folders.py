@@ -4,6 +4,7 @@ import filecmp
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from fedjob._errors import file_errors
@@ -43,7 +44,8 @@ def working_folders(job: FederatedJob, folder: RunFolder, home: Path, import_pat
 
 def _warn_of_replaced(workspace: Workspace) -> None:
     """Name the inputs that clients have overwritten, since their versions hide the user's when the run goes on."""
-    given = {Path(entry.name) for entry in workspace.entries(workspace.data) if not entry.is_folder}
+    listed = replace(workspace, is_bundle=False).entries(workspace.data)  # a whole folder has earlier outputs too
+    given = {Path(entry.name) for entry in listed if not entry.is_folder}
     replaced = set()
     for root in Path(workspace.root).glob("[!.]*"):
         for file in filter(Path.is_file, root.rglob("*")):
