@@ -75,7 +75,8 @@ def error_detail(raw: bytes, status: int) -> str:
         value = json.loads(raw)
     except ValueError:
         return f"status {status}: {raw[:200].decode(errors='replace')}"
-    message = (value.get("detail") or value.get("message")) if isinstance(value, dict) else None
+    fields = value if isinstance(value, dict) else {}
+    message = fields.get("detail") or fields.get("message")
     return str(message or f"status {status}")[:2000]
 
 

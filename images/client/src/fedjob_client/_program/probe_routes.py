@@ -24,8 +24,12 @@ def health(request: Request) -> Response:
     else:
         body["cuda_available"] = cuda_available()
     body["backend"] = service.backend()
-    body["index"] = job.config.index if job else (service.settings.index or 0)
-    body["job"] = job.config.job_name if job else None
+    if job:
+        body["index"] = job.config.index
+        body["job"] = job.config.job_name
+    else:
+        body["index"] = service.settings.index or 0
+        body["job"] = None
     body["version"] = routes.__version__
     return JSONResponse(body)
 

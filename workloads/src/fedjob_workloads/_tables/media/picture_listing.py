@@ -168,7 +168,8 @@ def _patients(source: Path, paths: Sequence[str], settings: ImagesParameters) ->
         raise SettingsError(f"data.parameters.groupPattern: is no regular expression: {error.msg}") from None
     matches = (pattern.search(composed(path).replace("\\", "/")) for path in paths)
     capture = 1 if pattern.groups else 0  # the first bracket, or else the whole match
-    patients = [(match[capture] or "") if match else "" for match in matches]
+    found = (match[capture] if match else None for match in matches)
+    patients = [patient or "" for patient in found]
     if "" in patients:
         _log.warning("%s: groupPattern finds no patient in %r", source, paths[patients.index("")])
         problem = "data.parameters.groupPattern finds no patient in the path of an image"
